@@ -5,24 +5,11 @@
 //! from the newest leader. A node that is no member knows nothing of this; it leads everything.
 
 mod bucket;
-mod changes;
-mod checkpoint;
-mod compaction;
-mod creation;
-mod entry;
-mod journal;
+mod chain;
 mod keys;
-mod known;
 mod logs;
 mod membership;
 mod metadata;
-mod object;
-mod observer;
-mod reads;
-mod source;
-mod state;
-mod takeover;
-mod watch;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -30,10 +17,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket};
-pub use self::known::Known;
+pub use self::logs::known::Known;
 pub use self::membership::MembershipConfig;
 pub(crate) use self::membership::{Membership, Said};
-pub use self::observer::Observer;
+pub use self::metadata::observer::Observer;
 
 use crate::batch::StoredBatch;
 use crate::file::Elsewhere;

@@ -8,7 +8,7 @@ use super::Membership;
 use super::ops::Purpose;
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::keys;
-use crate::cluster::metadata::Object;
+use crate::cluster::metadata::writer::Object;
 use crate::time::Timestamp;
 
 /// Objects that are read at once.

@@ -7,9 +7,9 @@ use super::{Membership, Said};
 use crate::clean::JobDone;
 use crate::cluster::ClusterInput;
 use crate::cluster::bucket::{BucketOp, BucketResult};
-use crate::cluster::compaction::{Compacted, Compaction, Rules};
-use crate::cluster::journal::Journal;
-use crate::cluster::logs::Piece;
+use crate::cluster::chain::journal::Journal;
+use crate::cluster::logs::compaction::{Compacted, Compaction, Rules};
+use crate::cluster::logs::image::Piece;
 use crate::time::Timestamp;
 
 impl Membership {

@@ -29,21 +29,22 @@ use self::ahead::Ahead;
 use self::begin::Phase;
 use self::ops::Purpose;
 use self::sweeping::Sweep;
-use super::bucket::{BucketOp, BucketTicket};
-use super::checkpoint::Checkpoints;
-use super::compaction::Compaction;
-use super::entry::Entry;
-use super::journal::{Journal, Turn};
-use super::logs::{self, Logs};
-use super::metadata::Metadata;
-use super::reads::Reads;
-use super::state::State;
-use super::takeover::Takeovers;
-use super::watch::Watch;
-use super::{
-    ClusterInput, ClusterOutput, ConfirmId, Life, Member, NodeId, Pause, SharedChange, changes,
-};
 use crate::clean::Job;
+use crate::cluster::bucket::{BucketOp, BucketTicket};
+use crate::cluster::chain::changes;
+use crate::cluster::chain::journal::{Journal, Turn};
+use crate::cluster::chain::watch::Watch;
+use crate::cluster::logs::checkpoint::Checkpoints;
+use crate::cluster::logs::compaction::Compaction;
+use crate::cluster::logs::image::{self, Logs};
+use crate::cluster::logs::reads::Reads;
+use crate::cluster::logs::takeover::Takeovers;
+use crate::cluster::metadata::entry::Entry;
+use crate::cluster::metadata::state::State;
+use crate::cluster::metadata::writer::Metadata;
+use crate::cluster::{
+    ClusterInput, ClusterOutput, ConfirmId, Life, Member, NodeId, Pause, SharedChange,
+};
 use crate::ids::IdSource;
 use crate::time::{Now, Timestamp};
 use crate::types::PartitionId;
@@ -248,7 +249,7 @@ impl Membership {
             return self.confirmed([turn]);
         };
         for change in &changes {
-            logs::note(&mut self.logs, change);
+            image::note(&mut self.logs, change);
             self.grown_bytes += changes::size_of(change) as u64;
         }
         journal.add(now, turn, changes);

@@ -7,13 +7,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{Membership, Said, WATCHED_MAX};
-use crate::cluster::entry::{self, Entry};
-use crate::cluster::logs::Image;
-use crate::cluster::metadata::Object;
-use crate::cluster::object::{self, Kind};
-use crate::cluster::state::News;
-use crate::cluster::takeover::Taken;
-use crate::cluster::watch::Watch;
+use crate::cluster::chain::object::{self, Kind};
+use crate::cluster::chain::watch::Watch;
+use crate::cluster::logs::image::Image;
+use crate::cluster::logs::takeover::Taken;
+use crate::cluster::metadata::entry::{self, Entry};
+use crate::cluster::metadata::state::News;
+use crate::cluster::metadata::writer::Object;
 use crate::cluster::{ClusterInput, Earlier, Lead, Leader, Life, NodeId, Placement, ProposalId};
 use crate::mark;
 use crate::time::Timestamp;
@@ -187,9 +187,9 @@ impl Membership {
             return self.fall();
         }
         let own = self.config.member.id;
-        let lives = |range: &mut dyn Iterator<Item = (&NodeId, &super::super::state::Joined)>| {
-            range.map(|(_, joined)| joined.life).collect::<Vec<_>>()
-        };
+        let lives = |range: &mut dyn Iterator<
+            Item = (&NodeId, &crate::cluster::metadata::state::Joined),
+        >| { range.map(|(_, joined)| joined.life).collect::<Vec<_>>() };
         let members = self.state.members();
         let behind = lives(&mut members.range(own + 1..));
         let in_front = lives(&mut members.range(..own));

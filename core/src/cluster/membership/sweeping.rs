@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::Membership;
 use super::ops::Purpose;
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::cluster::entry::Entry;
+use crate::cluster::metadata::entry::Entry;
 use crate::cluster::{Life, keys};
 
 /// Objects that are deleted at once.

@@ -4,12 +4,12 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
-use super::logs::Image;
-use super::object::ObjectFault;
-use super::source::{Source, What};
-use super::state::Stretch;
-use super::{Known, Life, Pause};
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::object::ObjectFault;
+use crate::cluster::logs::image::Image;
+use crate::cluster::logs::source::{Source, What};
+use crate::cluster::metadata::state::Stretch;
+use crate::cluster::{Known, Life, Pause};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -18,7 +18,7 @@ const FLYING_MAX: usize = 8;
 
 /// What an operation is for. Answers to rounds that are over are of no use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(crate) enum Part {
     Source(Life, u32, What),
     /// What is known of a log's pieces.
     Known(PartitionId, u32),
@@ -47,27 +47,27 @@ enum Step {
 
 /// A log that was read.
 #[derive(Clone, Debug)]
-pub(super) struct Taken {
-    pub(super) id: PartitionId,
-    pub(super) epoch: i32,
-    pub(super) image: Image,
+pub(crate) struct Taken {
+    pub(crate) id: PartitionId,
+    pub(crate) epoch: i32,
+    pub(crate) image: Image,
 }
 
 /// Partitions on their way here.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Takeovers {
+pub(crate) struct Takeovers {
     wanted: BTreeMap<PartitionId, Wanted>,
     sources: BTreeMap<Life, Source>,
     flying: usize,
 }
 
 impl Takeovers {
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.wanted.is_empty()
     }
 
     /// A partition is to be led at an epoch.
-    pub(super) fn begin(&mut self, id: PartitionId, epoch: i32, before: Vec<Stretch>) {
+    pub(crate) fn begin(&mut self, id: PartitionId, epoch: i32, before: Vec<Stretch>) {
         for stretch in &before {
             self.sources
                 .entry(stretch.life)
@@ -87,7 +87,7 @@ impl Takeovers {
     }
 
     /// Somebody else leads it, or it is gone.
-    pub(super) fn forget(&mut self, id: PartitionId) {
+    pub(crate) fn forget(&mut self, id: PartitionId) {
         if self.wanted.remove(&id).is_some() {
             self.tidy();
         }
@@ -100,7 +100,7 @@ impl Takeovers {
     }
 
     /// The next operation.
-    pub(super) fn op(&mut self, now: Timestamp) -> Option<(Part, BucketOp)> {
+    pub(crate) fn op(&mut self, now: Timestamp) -> Option<(Part, BucketOp)> {
         for (life, source) in &mut self.sources {
             if let Some((what, op)) = source.op(now) {
                 return Some((Part::Source(*life, source.round(), what), op));
@@ -124,7 +124,7 @@ impl Takeovers {
         None
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let sources = self.sources.values().filter_map(Source::next_timeout);
         let unasked = |wanted: &&Wanted| wanted.image.is_some() && wanted.step == Step::Unasked;
         let wanted = self.wanted.values().filter(unasked).map(|wanted| wanted.again_at);
@@ -132,7 +132,7 @@ impl Takeovers {
     }
 
     /// Takes the answer to an operation.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         part: Part,
@@ -177,7 +177,7 @@ impl Takeovers {
     }
 
     /// Takes out a log of which all is known.
-    pub(super) fn take(&mut self) -> Option<Taken> {
+    pub(crate) fn take(&mut self) -> Option<Taken> {
         for (id, wanted) in &mut self.wanted {
             let is_read = |life| self.sources.get(&life).is_some_and(Source::is_read);
             if wanted.image.is_none() && wanted.before.iter().all(|it| is_read(it.life)) {

@@ -8,10 +8,11 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::bucket::{BucketOp, BucketResult};
-use super::creation::{Creation, Next};
-use super::object::Kind;
-use super::{ConfirmId, Life, SharedChange, changes, keys};
+use crate::cluster::bucket::{BucketOp, BucketResult};
+use crate::cluster::chain::changes;
+use crate::cluster::chain::creation::{Creation, Next};
+use crate::cluster::chain::object::Kind;
+use crate::cluster::{ConfirmId, Life, SharedChange, keys};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -22,12 +23,12 @@ const OBJECT_BYTES: usize = 1 << 20;
 
 /// A turn that waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Turn {
-    pub(super) id: ConfirmId,
+pub(crate) struct Turn {
+    pub(crate) id: ConfirmId,
     /// Partitions whose changes were refused.
-    pub(super) fenced: Vec<PartitionId>,
+    pub(crate) fenced: Vec<PartitionId>,
     /// The others.
-    pub(super) changed: Vec<PartitionId>,
+    pub(crate) changed: Vec<PartitionId>,
 }
 
 /// An object on its way.
@@ -52,7 +53,7 @@ struct Open {
 
 /// A life's journal.
 #[derive(Clone, Debug)]
-pub(super) struct Journal {
+pub(crate) struct Journal {
     life: Life,
     linger_ms: u64,
     open: Open,
@@ -67,7 +68,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub(super) fn new(life: Life, linger_ms: u64) -> Self {
+    pub(crate) fn new(life: Life, linger_ms: u64) -> Self {
         Self {
             life,
             linger_ms,
@@ -80,48 +81,48 @@ impl Journal {
         }
     }
 
-    pub(super) const fn life(&self) -> Life {
+    pub(crate) const fn life(&self) -> Life {
         self.life
     }
 
     /// The number at which somebody else has ended it.
-    pub(super) const fn sealed_at(&self) -> Option<u64> {
+    pub(crate) const fn sealed_at(&self) -> Option<u64> {
         self.sealed_at
     }
 
-    pub(super) const fn proven_at(&self) -> Option<Timestamp> {
+    pub(crate) const fn proven_at(&self) -> Option<Timestamp> {
         self.proven_at
     }
 
     /// All numbers below it exist.
-    pub(super) fn committed(&self) -> u64 {
+    pub(crate) fn committed(&self) -> u64 {
         self.flying.keys().next().copied().unwrap_or(self.next)
     }
 
     /// The first number that will say nothing of what was added so far.
-    pub(super) const fn end(&self) -> u64 {
+    pub(crate) const fn end(&self) -> u64 {
         if self.open.turns.is_empty() { self.next } else { self.next + 1 }
     }
 
     /// Whether everything that was added is on its way: what comes next is in numbers from
     /// [`Journal::end`] on.
-    pub(super) const fn is_cut(&self) -> bool {
+    pub(crate) const fn is_cut(&self) -> bool {
         self.open.turns.is_empty()
     }
 
     /// Writes nothing more: the next number is to be its end.
-    pub(super) fn close(&mut self) -> u64 {
+    pub(crate) fn close(&mut self) -> u64 {
         self.sealed_at = Some(self.next);
         self.next
     }
 
     /// Whether nothing waits, and nothing is on its way.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.open.turns.is_empty() && self.flying.is_empty()
     }
 
     /// Adds a turn.
-    pub(super) fn add(&mut self, now: Timestamp, turn: Turn, changes: Vec<SharedChange>) {
+    pub(crate) fn add(&mut self, now: Timestamp, turn: Turn, changes: Vec<SharedChange>) {
         if self.open.turns.is_empty() {
             self.open.since = now;
         }
@@ -131,7 +132,7 @@ impl Journal {
     }
 
     /// The turns that are not committed, now that none ever will be.
-    pub(super) fn give_up(&mut self) -> Vec<Turn> {
+    pub(crate) fn give_up(&mut self) -> Vec<Turn> {
         let flying = core::mem::take(&mut self.flying);
         let mut turns: Vec<_> = flying.into_values().flat_map(|flight| flight.turns).collect();
         turns.append(&mut self.open.turns);
@@ -140,7 +141,7 @@ impl Journal {
     }
 
     /// The next operation, with the number it is for. An idle journal grows each `beat_ms`.
-    pub(super) fn op(
+    pub(crate) fn op(
         &mut self,
         now: Timestamp,
         beat_ms: u64,
@@ -192,7 +193,7 @@ impl Journal {
         })
     }
 
-    pub(super) fn next_timeout(&self, beat_ms: u64) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self, beat_ms: u64) -> Option<Timestamp> {
         if self.sealed_at.is_some() {
             return None;
         }
@@ -202,7 +203,7 @@ impl Journal {
 
     /// Takes the answer to an operation. What is to be done next, if it is at once, and the turns
     /// that are committed now.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         number: u64,

@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
-use super::creation::{Creation, Next};
-use super::entry::{self, Entry};
-use super::object::Kind;
-use super::{Life, Pause, keys};
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::creation::{Creation, Next};
+use crate::cluster::chain::object::Kind;
+use crate::cluster::metadata::entry::{self, Entry};
+use crate::cluster::{Life, Pause, keys};
 use crate::time::Timestamp;
 
 /// Entries in one object at most.
@@ -20,7 +20,7 @@ const ENTRIES_MAX: usize = 1_000;
 
 /// A member's side of the chain.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Metadata {
+pub(crate) struct Metadata {
     /// What is to be written, and the life it is about, if it is about the writer's own.
     wishes: VecDeque<(Option<Life>, Entry)>,
     writing: Option<Writing>,
@@ -42,7 +42,7 @@ struct Writing {
 
 /// The next object of the chain.
 #[derive(Clone, Debug)]
-pub(super) enum Object {
+pub(crate) enum Object {
     /// Ours.
     Own(Life, Vec<Entry>),
     /// Another's.
@@ -51,27 +51,27 @@ pub(super) enum Object {
 
 impl Metadata {
     /// Whether all that was there when the last operation ended was read.
-    pub(super) const fn is_current(&self) -> bool {
+    pub(crate) const fn is_current(&self) -> bool {
         self.is_current
     }
 
     /// Whether nothing is to be written.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.wishes.is_empty()
     }
 
     /// Adds an entry to what is to be written.
-    pub(super) fn wish(&mut self, entry: Entry) {
+    pub(crate) fn wish(&mut self, entry: Entry) {
         self.wishes.push_back((None, entry));
     }
 
     /// The same, of an entry that only this life may write.
-    pub(super) fn wish_as(&mut self, life: Life, entry: Entry) {
+    pub(crate) fn wish_as(&mut self, life: Life, entry: Entry) {
         self.wishes.push_back((Some(life), entry));
     }
 
     /// Takes back what is not to be written any more. What is on its way stays: it may be there.
-    pub(super) fn keep(&mut self, mut keeps: impl FnMut(&Entry) -> bool) {
+    pub(crate) fn keep(&mut self, mut keeps: impl FnMut(&Entry) -> bool) {
         let on_the_way = self.writing.as_ref().map_or(0, |writing| writing.entries);
         let mut at = 0;
         self.wishes.retain(|(_, entry)| {
@@ -81,7 +81,7 @@ impl Metadata {
     }
 
     /// The next operation, for the object of this number.
-    pub(super) fn op(
+    pub(crate) fn op(
         &mut self,
         now: Timestamp,
         number: u64,
@@ -116,14 +116,14 @@ impl Metadata {
         Some(BucketOp::Get { key: keys::metadata(number) })
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let waits = self.writing.is_none() && self.is_current && !self.wishes.is_empty();
         (!self.is_busy).then(|| if waits { Timestamp::default() } else { self.next_at })
     }
 
     /// Takes the answer to the last operation: what is to be done next, if it is at once, or the next
     /// object.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         poll_ms: u64,

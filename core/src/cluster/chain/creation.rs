@@ -8,14 +8,14 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
-use super::object::{self, Kind, Stamp};
-use super::{Life, Pause};
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::object::{self, Kind, Stamp};
+use crate::cluster::{Life, Pause};
 use crate::time::Timestamp;
 
 /// An object that is being created.
 #[derive(Clone, Debug)]
-pub(super) struct Creation {
+pub(crate) struct Creation {
     key: String,
     data: Vec<Bytes>,
     nonce: u128,
@@ -25,7 +25,7 @@ pub(super) struct Creation {
 
 /// What follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(crate) enum Next {
     /// This operation.
     Op(BucketOp),
     /// Nothing before this time, then [`Creation::op`] again.
@@ -37,7 +37,7 @@ pub(super) enum Next {
 }
 
 impl Creation {
-    pub(super) fn new(
+    pub(crate) fn new(
         key: String,
         (kind, writer, nonce): (Kind, Life, u128),
         content: Vec<Bytes>,
@@ -47,7 +47,7 @@ impl Creation {
     }
 
     /// The operation to begin with, or to go on with after a pause.
-    pub(super) fn op(&self) -> BucketOp {
+    pub(crate) fn op(&self) -> BucketOp {
         let key = self.key.clone();
         if self.looks {
             BucketOp::Get { key }
@@ -57,7 +57,7 @@ impl Creation {
     }
 
     /// Takes the answer to the last operation.
-    pub(super) fn answered(&mut self, now: Timestamp, result: BucketResult) -> Next {
+    pub(crate) fn answered(&mut self, now: Timestamp, result: BucketResult) -> Next {
         match (self.looks, result) {
             (false, Ok(BucketOutcome::Done)) => return Next::Own,
             (false, Ok(_)) => {

@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{Change, SharedChange};
 use crate::batch::{StoredBatch, batches};
+use crate::cluster::{Change, SharedChange};
 use crate::codec::{Reader, RecordFault};
 use crate::types::{PartitionId, TopicId};
 
@@ -23,7 +23,7 @@ const HEAD_BYTES: usize = 16 + 4 + 4 + 1;
 const SHARED_BYTES_MIN: usize = 4096;
 
 /// Bytes that a change takes.
-pub(super) fn size_of(change: &SharedChange) -> usize {
+pub(crate) fn size_of(change: &SharedChange) -> usize {
     HEAD_BYTES
         + match &change.what {
             Change::Append(batch) => 4 + batch.size(),
@@ -32,7 +32,7 @@ pub(super) fn size_of(change: &SharedChange) -> usize {
 }
 
 /// Writes changes.
-pub(super) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) -> Vec<Bytes> {
+pub(crate) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) -> Vec<Bytes> {
     let (mut parts, mut open) = (Vec::new(), BytesMut::new());
     for SharedChange { partition, epoch, what } in changes {
         open.put_u128(partition.topic_id.0);
@@ -54,7 +54,7 @@ pub(super) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) ->
 }
 
 /// Writes a batch behind its length; a large one is shared, not copied.
-pub(super) fn put_batch(parts: &mut Vec<Bytes>, open: &mut BytesMut, batch: &StoredBatch) {
+pub(crate) fn put_batch(parts: &mut Vec<Bytes>, open: &mut BytesMut, batch: &StoredBatch) {
     let size = u32::try_from(batch.size()).expect("a batch has at most 2 GiB");
     open.put_u32(size);
     for part in batch.parts() {
@@ -67,7 +67,7 @@ pub(super) fn put_batch(parts: &mut Vec<Bytes>, open: &mut BytesMut, batch: &Sto
 }
 
 /// Reads a batch with its length in front. `whole` is what `reader` reads.
-pub(super) fn take_batch(
+pub(crate) fn take_batch(
     whole: &Bytes,
     reader: &mut Reader<'_>,
 ) -> Result<StoredBatch, RecordFault> {
@@ -80,7 +80,7 @@ pub(super) fn take_batch(
 }
 
 /// Reads changes.
-pub(super) fn decode(bytes: &Bytes) -> Result<Vec<SharedChange>, RecordFault> {
+pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<SharedChange>, RecordFault> {
     let mut reader = Reader::new(bytes);
     let mut changes = Vec::new();
     while !reader.is_empty() {
@@ -98,7 +98,7 @@ pub(super) fn decode(bytes: &Bytes) -> Result<Vec<SharedChange>, RecordFault> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::batch::{BatchBuilder, join};
 

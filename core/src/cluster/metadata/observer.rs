@@ -4,9 +4,10 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
-use super::object::{self, Kind};
-use super::state::State;
-use super::{Leader, entry, keys};
+use crate::cluster::chain::object::{self, Kind};
+use crate::cluster::metadata::entry;
+use crate::cluster::metadata::state::State;
+use crate::cluster::{Leader, keys};
 use crate::types::{PartitionId, TopicName};
 
 /// Follows the metadata.

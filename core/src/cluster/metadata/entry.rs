@@ -8,16 +8,16 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{Life, Member, NodeId};
+use crate::cluster::{Life, Member, NodeId};
 use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_string, put_uvarint};
 use crate::types::{PartitionId, TopicId};
 
 /// The format of everything in a bucket.
-pub(super) const FORMAT: i16 = 1;
+pub(crate) const FORMAT: i16 = 1;
 
 /// An entry. Whoever wrote the object asks for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(crate) enum Entry {
     /// The cluster begins; first of all.
     Found { format: i16 },
     /// A member's new life begins. It is called by the number of this object.
@@ -125,7 +125,7 @@ impl Entry {
 }
 
 /// Writes entries.
-pub(super) fn encode<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Bytes {
+pub(crate) fn encode<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Bytes {
     let mut out = BytesMut::new();
     let mut fields = BytesMut::new();
     for entry in entries {
@@ -138,7 +138,7 @@ pub(super) fn encode<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Bytes 
 }
 
 /// Reads entries.
-pub(super) fn decode(bytes: &Bytes) -> Result<Vec<Entry>, RecordFault> {
+pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<Entry>, RecordFault> {
     let mut reader = Reader::new(bytes);
     let mut entries = Vec::new();
     while !reader.is_empty() {

@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
-use super::keys::{self, Found};
-use super::logs::{self, Image, Logs};
-use super::object::{self, Kind, ObjectFault};
-use super::{Change, Life, Pause, changes};
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::changes;
+use crate::cluster::chain::object::{self, Kind, ObjectFault};
+use crate::cluster::keys::{self, Found};
+use crate::cluster::logs::image::{self, Image, Logs};
+use crate::cluster::{Change, Life, Pause};
 use crate::mark;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -19,7 +20,7 @@ const FLYING_MAX: usize = 8;
 
 /// What is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum What {
+pub(crate) enum What {
     Names,
     Checkpoint,
     Number(u64),
@@ -36,7 +37,7 @@ enum Step {
 
 /// A life that is read.
 #[derive(Clone, Debug)]
-pub(super) struct Source {
+pub(crate) struct Source {
     life: Life,
     /// Nobody needs numbers from here on.
     until: u64,
@@ -57,7 +58,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(life: Life, until: u64) -> Self {
+    pub(crate) fn new(life: Life, until: u64) -> Self {
         Self {
             life,
             until,
@@ -75,34 +76,34 @@ impl Source {
         }
     }
 
-    pub(super) const fn round(&self) -> u32 {
+    pub(crate) const fn round(&self) -> u32 {
         self.round
     }
 
     /// Numbers up to `until` are needed, too.
-    pub(super) fn extend(&mut self, until: u64) {
+    pub(crate) fn extend(&mut self, until: u64) {
         self.until = self.until.max(until);
     }
 
     /// Whether all of it was read.
-    pub(super) fn is_read(&self) -> bool {
+    pub(crate) fn is_read(&self) -> bool {
         self.step == Step::Journal && (self.is_sealed || self.next >= self.until)
     }
 
     /// Begins from the front: what was to be read is gone, so there is a newer checkpoint.
-    pub(super) fn begin_again(&mut self, now: Timestamp) {
+    pub(crate) fn begin_again(&mut self, now: Timestamp) {
         mark!(SourceReadAgain);
         let again_at = self.pause.next(now);
         let (round, pause) = (self.round + 1, self.pause);
         *self = Self { round, pause, again_at, ..Self::new(self.life, self.until) };
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         (!self.is_read() && !self.is_waiting && self.flying.is_empty()).then_some(self.again_at)
     }
 
     /// The next operation.
-    pub(super) fn op(&mut self, now: Timestamp) -> Option<(What, BucketOp)> {
+    pub(crate) fn op(&mut self, now: Timestamp) -> Option<(What, BucketOp)> {
         if self.again_at > now || self.is_read() {
             return None;
         }
@@ -127,7 +128,7 @@ impl Source {
     }
 
     /// Takes the answer to an operation.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         what: What,
@@ -141,7 +142,7 @@ impl Source {
             }
             (What::Checkpoint, Ok(BucketOutcome::Bytes(bytes))) => {
                 let (_, content) = object::unpack(&bytes)?;
-                self.images = logs::decode(&content)?;
+                self.images = image::decode(&content)?;
                 if let Step::Checkpoint(number) = self.step {
                     self.next = number;
                 }
@@ -180,12 +181,12 @@ impl Source {
     }
 
     /// What its checkpoint says of a log.
-    pub(super) fn image(&self, of: (PartitionId, i32)) -> Option<&Image> {
+    pub(crate) fn image(&self, of: (PartitionId, i32)) -> Option<&Image> {
         self.images.get(&of)
     }
 
     /// What its journal says of a log behind that.
-    pub(super) fn changes(&self, of: (PartitionId, i32)) -> &[Change] {
+    pub(crate) fn changes(&self, of: (PartitionId, i32)) -> &[Change] {
         self.changes.get(&of).map_or(&[], Vec::as_slice)
     }
 }
@@ -195,8 +196,8 @@ mod tests {
     use super::*;
     use crate::batch::join;
     use crate::cluster::SharedChange;
-    use crate::cluster::changes::tests::batch;
-    use crate::cluster::object::{Stamp, pack};
+    use crate::cluster::chain::changes::tests::batch;
+    use crate::cluster::chain::object::{Stamp, pack};
     use crate::types::TopicId;
 
     const LOG: (PartitionId, i32) = (PartitionId { topic_id: TopicId(1), partition: 0 }, 3);

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::Life;
+use crate::cluster::Life;
 use crate::codec::{Reader, RecordFault};
 
 /// "VDB", and the version of the format.
@@ -17,7 +17,7 @@ const CRC_BYTES: usize = 4;
 
 /// What an object is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// Changes of a member's partitions.
     Journal = 1,
     /// The end of a life's journal, written by another.
@@ -32,17 +32,17 @@ pub(super) enum Kind {
 
 /// Who wrote an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Stamp {
-    pub(super) kind: Kind,
+pub(crate) struct Stamp {
+    pub(crate) kind: Kind,
     /// The life that wrote it; 0 for a member that has not joined yet.
-    pub(super) writer: Life,
+    pub(crate) writer: Life,
     /// No other object has it.
-    pub(super) nonce: u128,
+    pub(crate) nonce: u128,
 }
 
 /// Why an object cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ObjectFault {
+pub(crate) enum ObjectFault {
     #[error("it is not of Verdict, or of another release")]
     Unknown,
     #[error("it is damaged")]
@@ -52,7 +52,7 @@ pub(super) enum ObjectFault {
 }
 
 /// Puts an object together.
-pub(super) fn pack(stamp: Stamp, content: Vec<Bytes>) -> Vec<Bytes> {
+pub(crate) fn pack(stamp: Stamp, content: Vec<Bytes>) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(HEAD_BYTES);
     head.put_u32(MAGIC);
     head.put_u8(stamp.kind as u8);
@@ -67,7 +67,7 @@ pub(super) fn pack(stamp: Stamp, content: Vec<Bytes>) -> Vec<Bytes> {
 }
 
 /// Takes an object apart.
-pub(super) fn unpack(bytes: &Bytes) -> Result<(Stamp, Bytes), ObjectFault> {
+pub(crate) fn unpack(bytes: &Bytes) -> Result<(Stamp, Bytes), ObjectFault> {
     if bytes.len() < HEAD_BYTES + CRC_BYTES || bytes[..4] != MAGIC.to_be_bytes() {
         return Err(ObjectFault::Unknown);
     }

@@ -7,37 +7,37 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::changes::{put_batch, take_batch};
-use super::{Change, Known, SharedChange, keys};
 use crate::batch::StoredBatch;
+use crate::cluster::chain::changes::{put_batch, take_batch};
+use crate::cluster::{Change, Known, SharedChange, keys};
 use crate::codec::{Reader, RecordFault, put_compact_length};
 use crate::file::Elsewhere;
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// Batches of a log in an object of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Piece {
-    pub(super) base: Offset,
+pub(crate) struct Piece {
+    pub(crate) base: Offset,
     /// The offset behind them.
-    pub(super) end: Offset,
+    pub(crate) end: Offset,
     /// The epoch of the leader that wrote it, and the number of the checkpoint it wrote it for.
-    pub(super) epoch: i32,
-    pub(super) number: u64,
-    pub(super) bytes: u64,
+    pub(crate) epoch: i32,
+    pub(crate) number: u64,
+    pub(crate) bytes: u64,
     /// How many bytes behind them say what is [`Known`] of the log as of their end.
-    pub(super) known_bytes: u32,
+    pub(crate) known_bytes: u32,
     /// Largest record timestamp in ms, and the last offset of the first batch that has it.
-    pub(super) max_timestamp: (i64, Offset),
+    pub(crate) max_timestamp: (i64, Offset),
 }
 
 impl Piece {
     /// The object's name.
-    pub(super) fn key(&self, id: PartitionId) -> String {
+    pub(crate) fn key(&self, id: PartitionId) -> String {
         keys::segment(id, self.base, self.epoch, self.number)
     }
 
     /// Where readers find it.
-    pub(super) fn elsewhere(&self, id: PartitionId) -> Elsewhere {
+    pub(crate) fn elsewhere(&self, id: PartitionId) -> Elsewhere {
         let (max_timestamp, max_timestamp_offset) = self.max_timestamp;
         Elsewhere {
             base: self.base,
@@ -51,45 +51,45 @@ impl Piece {
 
 /// A log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Image {
-    pub(super) log_start: Offset,
-    pub(super) pieces: Vec<Piece>,
+pub(crate) struct Image {
+    pub(crate) log_start: Offset,
+    pub(crate) pieces: Vec<Piece>,
     /// What is known as of their end.
-    pub(super) known: Known,
+    pub(crate) known: Known,
     /// Compaction went over everything below.
-    pub(super) clean_end: Offset,
+    pub(crate) clean_end: Offset,
     /// Below this the leader's node reads the pieces; it has the rest itself.
-    pub(super) read_below: Offset,
+    pub(crate) read_below: Offset,
     /// What follows the pieces.
-    pub(super) tail: Vec<StoredBatch>,
+    pub(crate) tail: Vec<StoredBatch>,
 }
 
 impl Image {
     /// The offset behind the last batch.
-    pub(super) fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         let pieces = self.pieces.last().map(|piece| piece.end);
         let tail = self.tail.last().map(|batch| batch.last_offset() + 1);
         tail.or(pieces).unwrap_or(0).max(self.log_start)
     }
 
     /// Where readers find the pieces that have something above the log's start.
-    pub(super) fn elsewhere(&self, id: PartitionId) -> Vec<Elsewhere> {
+    pub(crate) fn elsewhere(&self, id: PartitionId) -> Vec<Elsewhere> {
         let needed = self.pieces.iter().filter(|piece| piece.end > self.log_start);
         needed.map(|piece| piece.elsewhere(id)).collect()
     }
 
     /// The offset behind its pieces.
-    pub(super) fn pieces_end(&self) -> Offset {
+    pub(crate) fn pieces_end(&self) -> Offset {
         self.pieces.last().map_or(0, |piece| piece.end)
     }
 
     /// Bytes behind the pieces.
-    pub(super) fn tail_bytes(&self) -> usize {
+    pub(crate) fn tail_bytes(&self) -> usize {
         self.tail.iter().map(StoredBatch::size).sum()
     }
 
     /// Takes a change.
-    pub(super) fn change(&mut self, what: &Change) {
+    pub(crate) fn change(&mut self, what: &Change) {
         match what {
             Change::Append(batch) => self.tail.push(batch.clone()),
             Change::LogStart(offset) => self.log_start = self.log_start.max(*offset),
@@ -98,7 +98,7 @@ impl Image {
 
     /// Takes out the pieces that lie wholly below the log's start, but for the last one: behind it is
     /// what is known of all.
-    pub(super) fn take_dead_pieces(&mut self) -> Vec<Piece> {
+    pub(crate) fn take_dead_pieces(&mut self) -> Vec<Piece> {
         let start = self.log_start;
         let below = self.pieces.iter().take_while(|piece| piece.end <= start).count();
         let below = below.min(self.pieces.len().saturating_sub(1));
@@ -107,17 +107,17 @@ impl Image {
 }
 
 /// The logs of a life, by partition and epoch of the leadership.
-pub(super) type Logs = BTreeMap<(PartitionId, i32), Image>;
+pub(crate) type Logs = BTreeMap<(PartitionId, i32), Image>;
 
 /// Takes a change of a log that is led.
-pub(super) fn note(logs: &mut Logs, change: &SharedChange) {
+pub(crate) fn note(logs: &mut Logs, change: &SharedChange) {
     if let Some(image) = logs.get_mut(&(change.partition, change.epoch)) {
         image.change(&change.what);
     }
 }
 
 /// Writes what a checkpoint says of a log. What is known of its pieces is behind the last of them.
-pub(super) fn put_image(
+pub(crate) fn put_image(
     (parts, open): (&mut Vec<Bytes>, &mut BytesMut),
     (id, epoch): (PartitionId, i32),
     image: &Image,
@@ -145,7 +145,7 @@ pub(super) fn put_image(
 }
 
 /// Reads all that a checkpoint says.
-pub(super) fn decode(bytes: &Bytes) -> Result<Logs, RecordFault> {
+pub(crate) fn decode(bytes: &Bytes) -> Result<Logs, RecordFault> {
     let mut reader = Reader::new(bytes);
     let mut logs = Logs::new();
     while !reader.is_empty() {
@@ -175,7 +175,7 @@ pub(super) fn decode(bytes: &Bytes) -> Result<Logs, RecordFault> {
 mod tests {
     use super::*;
     use crate::batch::join;
-    use crate::cluster::changes::tests::batch;
+    use crate::cluster::chain::changes::tests::batch;
 
     fn piece(base: Offset, end: Offset) -> Piece {
         Piece { base, end, epoch: 1, number: 2, bytes: 3, known_bytes: 4, max_timestamp: (5, base) }

@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
-use super::checkpoint::max_timestamp;
-use super::logs::{Image, Piece};
-use super::{Known, Pause};
 use crate::batch::{CheckedBatch, StoredBatch};
 use crate::clean::{CleanPlan, Cleaner, Job, JobDone};
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::logs::checkpoint::max_timestamp;
+use crate::cluster::logs::image::{Image, Piece};
+use crate::cluster::{Known, Pause};
 use crate::mark;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
@@ -25,13 +25,13 @@ const LOG_BYTES_MAX: u64 = 256 << 20;
 
 /// What holds for all logs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rules {
+pub(crate) struct Rules {
     /// How long tombstones and markers stay, in ms.
-    pub(super) delete_retention_ms: i64,
+    pub(crate) delete_retention_ms: i64,
     /// Bytes that the keys may take.
-    pub(super) map_bytes_max: usize,
+    pub(crate) map_bytes_max: usize,
     /// Now, and how long idle producers are remembered, in ms.
-    pub(super) times: (i64, i64),
+    pub(crate) times: (i64, i64),
 }
 
 /// What is being done.
@@ -49,10 +49,10 @@ enum Step {
 
 /// A log that is being compacted.
 #[derive(Clone, Debug)]
-pub(super) struct Compaction {
-    pub(super) of: (PartitionId, i32),
+pub(crate) struct Compaction {
+    pub(crate) of: (PartitionId, i32),
     /// The objects whose place is taken.
-    pub(super) old: Vec<Piece>,
+    pub(crate) old: Vec<Piece>,
     bytes: Vec<Bytes>,
     cleaner: Option<Box<Cleaner>>,
     kept: Vec<StoredBatch>,
@@ -66,16 +66,16 @@ pub(super) struct Compaction {
 
 /// What has come of it.
 #[derive(Clone, Debug)]
-pub(super) struct Compacted {
-    pub(super) piece: Piece,
-    pub(super) known: Known,
+pub(crate) struct Compacted {
+    pub(crate) piece: Piece,
+    pub(crate) known: Known,
     /// How many bytes of the object lie below an offset.
     kept: Vec<StoredBatch>,
 }
 
 impl Compacted {
     /// How many bytes of the object are batches below an offset.
-    pub(super) fn bytes_below(&self, offset: Offset) -> u64 {
+    pub(crate) fn bytes_below(&self, offset: Offset) -> u64 {
         let below = self.kept.iter().take_while(|batch| batch.base_offset() < offset);
         below.map(|batch| batch.size() as u64).sum()
     }
@@ -84,7 +84,7 @@ impl Compacted {
 impl Compaction {
     /// Begins, if the log has enough that was not compacted, and nothing in it is undecided. The object
     /// to be written gets this number.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         of: (PartitionId, i32),
         image: &Image,
         number: u64,
@@ -146,12 +146,12 @@ impl Compaction {
     }
 
     /// The name of the object that is written.
-    pub(super) fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         self.piece().key(self.of.0)
     }
 
     /// The next operation.
-    pub(super) fn op(&mut self, now: Timestamp) -> Option<BucketOp> {
+    pub(crate) fn op(&mut self, now: Timestamp) -> Option<BucketOp> {
         if self.is_waiting || self.again_at > now {
             return None;
         }
@@ -173,14 +173,14 @@ impl Compaction {
         Some(op)
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let is_op = matches!(self.step, Step::Read(_) | Step::Write { .. });
         (is_op && !self.is_waiting).then_some(self.again_at)
     }
 
     /// Takes the answer to an operation; what has come of it, if it is done. `Err` when it comes to
     /// nothing.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         result: BucketResult,
@@ -212,7 +212,7 @@ impl Compaction {
     }
 
     /// The next piece of work that takes long.
-    pub(super) fn job(&mut self) -> Option<Job> {
+    pub(crate) fn job(&mut self) -> Option<Job> {
         let job = match self.step {
             Step::Collect(at) => Job::collect(self.cleaner.take()?, self.bytes[at].clone()),
             Step::Filter(at) => Job::filter(self.cleaner.take()?, self.bytes[at].clone()),
@@ -222,7 +222,7 @@ impl Compaction {
     }
 
     /// Takes what a piece of work has left. `Err` when the log cannot be read.
-    pub(super) fn job_done(&mut self, done: JobDone) -> Result<(), ()> {
+    pub(crate) fn job_done(&mut self, done: JobDone) -> Result<(), ()> {
         let JobDone { mut cleaner, piece } = done;
         let piece = piece.map_err(|_| ())?;
         match self.step {

@@ -10,11 +10,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
-use super::creation::{Creation, Next};
-use super::keys::{self, Found};
-use super::object::{self, Kind};
-use super::{Life, Pause};
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::creation::{Creation, Next};
+use crate::cluster::chain::object::{self, Kind};
+use crate::cluster::keys::{self, Found};
+use crate::cluster::{Life, Pause};
 use crate::mark;
 use crate::time::Timestamp;
 
@@ -37,7 +37,7 @@ enum Step {
 
 /// A life that is watched.
 #[derive(Clone, Debug)]
-pub(super) struct Watch {
+pub(crate) struct Watch {
     life: Life,
     /// How long it may be silent, 0 for one whose process is gone.
     patience_ms: u64,
@@ -53,7 +53,7 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Watches a life. With a drift of clocks a lease is a tenth longer here than there.
-    pub(super) fn new(life: Life, lease_ms: u64) -> Self {
+    pub(crate) fn new(life: Life, lease_ms: u64) -> Self {
         Self {
             life,
             patience_ms: lease_ms + lease_ms / 10,
@@ -68,16 +68,16 @@ impl Watch {
     }
 
     /// Ends a life whose process is known to be gone.
-    pub(super) fn of_the_dead(life: Life) -> Self {
+    pub(crate) fn of_the_dead(life: Life) -> Self {
         Self { patience_ms: 0, ..Self::new(life, 0) }
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         (!self.is_waiting && !matches!(self.step, Step::Over)).then_some(self.next_at)
     }
 
     /// The next operation, if one is due.
-    pub(super) fn op(&mut self, now: Timestamp) -> Option<BucketOp> {
+    pub(crate) fn op(&mut self, now: Timestamp) -> Option<BucketOp> {
         if self.is_waiting || self.next_at > now {
             return None;
         }
@@ -100,7 +100,7 @@ impl Watch {
 
     /// Takes the answer to the last operation; where the life was sealed, if it was. `writer` and
     /// `nonce` are for a seal, if one is to be written next.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         (writer, nonce): (Life, u128),

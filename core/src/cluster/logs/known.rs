@@ -30,7 +30,7 @@ pub struct Known {
 impl Known {
     /// The same after further batches, which follow at `from`. Producers that were idle for longer
     /// than `expiration_ms` at `now_ms` are forgotten.
-    pub(super) fn after(
+    pub(crate) fn after(
         &self,
         id: PartitionId,
         (log_start, from): (Offset, Offset),
@@ -48,7 +48,7 @@ impl Known {
     }
 
     /// The log as its leader would have it, if it ended here.
-    pub(super) fn partition(
+    pub(crate) fn partition(
         &self,
         id: PartitionId,
         (log_start, end): (Offset, Offset),
@@ -80,7 +80,7 @@ impl Known {
         Partition::recover(id, log.topic.clone(), config, epoch, &log, now_ms)
     }
 
-    pub(super) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         put_compact_length(&mut out, self.producers.len());
         out.put_slice(&self.producers);
@@ -99,7 +99,7 @@ impl Known {
         out.freeze()
     }
 
-    pub(super) fn decode(bytes: &Bytes) -> Result<Self, RecordFault> {
+    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let length = reader.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?;
         let producers = bytes.slice_ref(reader.take(length as usize)?);

@@ -16,8 +16,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::entry::{Entry, FORMAT};
-use super::{Leader, Life, Member, NodeId};
+use crate::cluster::metadata::entry::{Entry, FORMAT};
+use crate::cluster::{Leader, Life, Member, NodeId};
 use crate::meta::records::MetaRecord;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 
@@ -26,38 +26,38 @@ const TOPIC: i8 = 2;
 
 /// A part of a log in the journal of a life that led it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Stretch {
-    pub(super) life: Life,
+pub(crate) struct Stretch {
+    pub(crate) life: Life,
     /// The epoch of that leadership.
-    pub(super) epoch: i32,
+    pub(crate) epoch: i32,
     /// The journal says nothing of it from this number on.
-    pub(super) end: u64,
+    pub(crate) end: u64,
 }
 
 /// Who leads a partition, and where its log is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Placed {
-    pub(super) leader: Option<NodeId>,
+pub(crate) struct Placed {
+    pub(crate) leader: Option<NodeId>,
     /// -1 before there ever was a leader.
-    pub(super) epoch: i32,
+    pub(crate) epoch: i32,
     /// The number of the metadata that made it so.
-    pub(super) since: u64,
+    pub(crate) since: u64,
     /// What is needed besides the leader's own journal, oldest first.
-    pub(super) before: Vec<Stretch>,
+    pub(crate) before: Vec<Stretch>,
 }
 
 /// A member and its life.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Joined {
-    pub(super) member: Member,
-    pub(super) life: Life,
+pub(crate) struct Joined {
+    pub(crate) member: Member,
+    pub(crate) life: Life,
     /// How many partitions it leads.
     leads: usize,
 }
 
 /// What an object changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(crate) enum News {
     /// Records of the metadata, from this offset on.
     Records { offset: Offset, records: Vec<Bytes>, proposal: u64 },
     /// Who leads a partition.
@@ -69,11 +69,11 @@ pub(super) enum News {
 /// The bucket is of another kind of cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the bucket is of format {0}, and this release knows {FORMAT}")]
-pub(super) struct OtherFormat(i16);
+pub(crate) struct OtherFormat(i16);
 
 /// What all members agree on.
 #[derive(Clone, Debug, Default)]
-pub(super) struct State {
+pub(crate) struct State {
     /// The number of the next object.
     next: u64,
     /// The offset of the next record.
@@ -91,36 +91,36 @@ pub(super) struct State {
 
 impl State {
     /// The number of the next object.
-    pub(super) const fn next(&self) -> u64 {
+    pub(crate) const fn next(&self) -> u64 {
         self.next
     }
 
-    pub(super) const fn members(&self) -> &BTreeMap<NodeId, Joined> {
+    pub(crate) const fn members(&self) -> &BTreeMap<NodeId, Joined> {
         &self.members
     }
 
-    pub(super) const fn partitions(&self) -> &BTreeMap<PartitionId, Placed> {
+    pub(crate) const fn partitions(&self) -> &BTreeMap<PartitionId, Placed> {
         &self.partitions
     }
 
     /// Whether a life has not ended.
-    pub(super) fn lives(&self, life: Life) -> bool {
+    pub(crate) fn lives(&self, life: Life) -> bool {
         self.members.values().any(|joined| joined.life == life)
     }
 
     /// The name of a topic.
-    pub(super) fn topic(&self, id: TopicId) -> Option<&TopicName> {
+    pub(crate) fn topic(&self, id: TopicId) -> Option<&TopicName> {
         self.topics.get(&id).map(|(name, _)| name)
     }
 
     /// Whether a topic's objects are compacted.
-    pub(super) fn is_compacted(&self, id: TopicId) -> bool {
+    pub(crate) fn is_compacted(&self, id: TopicId) -> bool {
         let name = self.topic(id);
         name.is_some_and(|name| self.compacted.contains(name) && !self.lagging.contains(name))
     }
 
     /// A life that is over and of which nobody needs anything, with the number of its seal.
-    pub(super) fn unneeded(&self) -> Option<(Life, u64)> {
+    pub(crate) fn unneeded(&self) -> Option<(Life, u64)> {
         let before = self.partitions.values().flat_map(|placed| &placed.before);
         let needed: BTreeSet<Life> = before.map(|stretch| stretch.life).collect();
         let mut ended = self.ended.iter().filter(|(life, _)| !needed.contains(life));
@@ -128,7 +128,7 @@ impl State {
     }
 
     /// Whether somebody needs what a life has written of a partition at an epoch.
-    pub(super) fn needs(&self, life: Life, id: PartitionId, epoch: i32) -> bool {
+    pub(crate) fn needs(&self, life: Life, id: PartitionId, epoch: i32) -> bool {
         let placed = self.partitions.get(&id);
         placed.is_some_and(|placed| {
             placed.before.iter().any(|stretch| (stretch.life, stretch.epoch) == (life, epoch))
@@ -136,7 +136,7 @@ impl State {
     }
 
     /// Takes the next object.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         writer: Life,
         entries: Vec<Entry>,
@@ -307,7 +307,7 @@ impl State {
 
     /// What a member should hand over, and to whom, so that all lead as many as the others, give or
     /// take one. All members work out the same moves, and each makes its own.
-    pub(super) fn surplus(&self, of: NodeId) -> Vec<(PartitionId, NodeId)> {
+    pub(crate) fn surplus(&self, of: NodeId) -> Vec<(PartitionId, NodeId)> {
         let total: usize = self.members.values().map(|joined| joined.leads).sum();
         let count = self.members.len();
         let (Some(few), Some(more)) = (total.checked_div(count), total.checked_rem(count)) else {
@@ -339,7 +339,7 @@ impl State {
 
     /// The topics that records are about: those of two changes that have none in common do not
     /// touch each other. `None` is what is not about a topic.
-    pub(super) fn touched(&self, records: &[Bytes]) -> BTreeSet<Option<TopicName>> {
+    pub(crate) fn touched(&self, records: &[Bytes]) -> BTreeSet<Option<TopicName>> {
         let named = |id: &TopicId| self.topics.get(id).map(|(name, _)| name.clone());
         let of = |record: &Bytes| match MetaRecord::decode(record) {
             Ok(MetaRecord::Topic { name, .. }) => Some(name),

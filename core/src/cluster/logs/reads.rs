@@ -8,35 +8,35 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::Pause;
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::Pause;
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::time::Timestamp;
 
 /// A read of a part of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Read {
+pub(crate) struct Read {
     /// What whoever asks calls it.
-    pub(super) ticket: u64,
-    pub(super) key: String,
-    pub(super) position: u64,
-    pub(super) length: u32,
+    pub(crate) ticket: u64,
+    pub(crate) key: String,
+    pub(crate) position: u64,
+    pub(crate) length: u32,
 }
 
 /// Reads that are to be begun, or begun again.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reads {
+pub(crate) struct Reads {
     waiting: Vec<Read>,
     again_at: Timestamp,
     pause: Pause,
 }
 
 impl Reads {
-    pub(super) fn begin(&mut self, read: Read) {
+    pub(crate) fn begin(&mut self, read: Read) {
         self.waiting.push(read);
     }
 
     /// The next operation.
-    pub(super) fn op(&mut self, now: Timestamp) -> Option<(Read, BucketOp)> {
+    pub(crate) fn op(&mut self, now: Timestamp) -> Option<(Read, BucketOp)> {
         if self.again_at > now {
             return None;
         }
@@ -45,12 +45,12 @@ impl Reads {
         Some((read, BucketOp::Read { key, position, length }))
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         (!self.waiting.is_empty()).then_some(self.again_at)
     }
 
     /// Takes the answer to one; what was read, if it has ended, and `None` of an object that is gone.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         read: Read,

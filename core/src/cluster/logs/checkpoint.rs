@@ -11,19 +11,19 @@ use alloc::vec::Vec;
 
 use bytes::BytesMut;
 
-use super::bucket::{BucketOp, BucketOutcome, BucketResult};
-use super::creation::{Creation, Next};
-use super::logs::{Image, Logs, Piece, put_image};
-use super::object::Kind;
-use super::{Known, Life, Pause, keys};
 use crate::batch::StoredBatch;
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::creation::{Creation, Next};
+use crate::cluster::chain::object::Kind;
+use crate::cluster::logs::image::{Image, Logs, Piece, put_image};
+use crate::cluster::{Known, Life, Pause, keys};
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
 
 /// A log with this part of what a checkpoint waits for behind its pieces gets another piece.
 const PIECE_PART: u64 = 2_048;
 /// The largest timestamp of batches, and the last offset of the first that has it.
-pub(super) fn max_timestamp(batches: &[StoredBatch]) -> (i64, Offset) {
+pub(crate) fn max_timestamp(batches: &[StoredBatch]) -> (i64, Offset) {
     let all = batches.iter().rev().map(StoredBatch::header);
     let max = all.max_by_key(|header| header.max_timestamp);
     max.map_or((-1, -1), |header| (header.max_timestamp, header.last_offset()))
@@ -65,14 +65,14 @@ struct Current {
 
 /// What is to be done with a piece. After any answer but "done" nobody knows whether it is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Create,
     Look,
 }
 
 /// What an operation is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(crate) enum Part {
     /// The piece of a cut.
     Piece(usize, Step),
     /// The checkpoint itself.
@@ -83,7 +83,7 @@ pub(super) enum Part {
 
 /// The checkpoints of a life.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Checkpoints {
+pub(crate) struct Checkpoints {
     newest: Option<u64>,
     current: Option<Current>,
     /// Names to delete, each once its number is committed.
@@ -95,23 +95,23 @@ pub(super) struct Checkpoints {
 
 impl Checkpoints {
     /// The first number that the newest does not cover.
-    pub(super) fn covers(&self) -> u64 {
+    pub(crate) fn covers(&self) -> u64 {
         self.newest.unwrap_or(0)
     }
 
     /// Whether none is being written.
-    pub(super) const fn is_idle(&self) -> bool {
+    pub(crate) const fn is_idle(&self) -> bool {
         self.current.is_none()
     }
 
     /// These are of no use once there is a checkpoint that begins later.
-    pub(super) fn retire(&mut self, pieces: impl Iterator<Item = (PartitionId, String)>) {
+    pub(crate) fn retire(&mut self, pieces: impl Iterator<Item = (PartitionId, String)>) {
         self.retired.extend(pieces);
     }
 
     /// A partition is handed over. Whoever takes it may read the checkpoint that names what was retired
     /// of it, and deletes that when it compacts the log itself.
-    pub(super) fn keep_pieces(&mut self, id: PartitionId) {
+    pub(crate) fn keep_pieces(&mut self, id: PartitionId) {
         let current = self.current.iter_mut().map(|current| &mut current.retires);
         for retired in current.chain([&mut self.retired]) {
             retired.retain(|(of, _)| *of != id);
@@ -119,14 +119,14 @@ impl Checkpoints {
     }
 
     /// Whether one can cover the journal below a number: each has a name of its own.
-    pub(super) fn is_free(&self, covers: u64) -> bool {
+    pub(crate) fn is_free(&self, covers: u64) -> bool {
         self.current.is_none() && self.newest.is_none_or(|newest| newest < covers)
     }
 
     /// Begins one that covers the journal below the first number, and what the life was given below the
     /// second number of the metadata. They are written each `bytes`. `times` are now and how long idle
     /// producers are remembered, in ms.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         logs: &Logs,
         (covers, through): (u64, u64),
@@ -175,7 +175,7 @@ impl Checkpoints {
     }
 
     /// The next operation.
-    pub(super) fn op(
+    pub(crate) fn op(
         &mut self,
         now: Timestamp,
         (life, committed): (Life, u64),
@@ -241,13 +241,13 @@ impl Checkpoints {
         Some((Part::Whole, op))
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         self.current.as_ref()?.again_at
     }
 
     /// Takes the answer to an operation: what is to be done next, if it is at once, and up to where
     /// in the metadata a finished checkpoint describes what the life was given.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         (life, end): (Life, u64),

@@ -1,0 +1,6 @@
+//! What all members agree on, and the chain in which they write it down.
+
+pub(super) mod entry;
+pub(super) mod observer;
+pub(super) mod state;
+pub(super) mod writer;

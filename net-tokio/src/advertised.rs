@@ -5,7 +5,7 @@
 
 use kacrab_protocol::KafkaString;
 use tokio::sync::watch;
-use verdict_core::cluster::Member;
+use verdict_core::cluster::Contact;
 use verdict_core::wire::Response;
 
 use crate::listeners::{self, HostPort};
@@ -15,7 +15,7 @@ use crate::listeners::{self, HostPort};
 pub(crate) struct Advertised {
     listener: String,
     /// The members of the cluster, each with addresses of its own.
-    members: watch::Receiver<Vec<Member>>,
+    members: watch::Receiver<Vec<Contact>>,
     node_id: i32,
     host: KafkaString,
     port: u16,
@@ -25,7 +25,7 @@ impl Advertised {
     pub(crate) fn new(
         (node_id, listener): (i32, &str),
         (host, port): HostPort,
-        members: watch::Receiver<Vec<Member>>,
+        members: watch::Receiver<Vec<Contact>>,
     ) -> Self {
         let listener = listener.to_owned();
         Self { listener, members, node_id, host: KafkaString::from(host), port }
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     fn outside() -> Advertised {
-        let member = |id, listeners: &str| Member {
+        let member = |id, listeners: &str| Contact {
             id,
             host: "inside".to_owned(),
             port: 9092,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use verdict_core::cluster::Member;
+use verdict_core::cluster::Contact;
 use verdict_core::io::ConnId;
 use verdict_core::node::Node;
 
@@ -304,7 +304,7 @@ fn gates(
     settings: &Settings,
     guards: Vec<Arc<Guard>>,
     served: &[Served],
-    members: &watch::Receiver<Vec<Member>>,
+    members: &watch::Receiver<Vec<Contact>>,
 ) -> Vec<Arc<Gate>> {
     let gate = |(index, (Served { name, local, told }, guard)): (usize, (&Served, Arc<Guard>))| {
         let advertised = (index > 0).then(|| {

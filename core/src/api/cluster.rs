@@ -43,7 +43,7 @@ pub(crate) fn find_coordinator(
             return broker.respond(context.id, Response::FindCoordinator(data));
         }
     };
-    if broker.meta.topic(topic).is_none() {
+    if broker.meta.topic(topic).is_none() && !broker.is_told_of_topics() {
         match broker.create_internal_topic(topic) {
             Ok(()) if !context.resumed => {
                 let topics = alloc::vec![TopicName::from(topic)];
@@ -75,7 +75,7 @@ fn coordinator(broker: &Broker, key_type: i8, key: &str) -> Option<Member> {
 /// One key's answer: the code, and the coordinator when there is no error.
 fn found(broker: &Broker, key_type: i8, key: &str, code: ErrorCode) -> (ErrorCode, Member) {
     let found = if code == ErrorCode::None { coordinator(broker, key_type, key) } else { None };
-    let nobody = Member { id: -1, host: String::new(), port: -1, listeners: String::new() };
+    let nobody = Member { id: -1, host: String::new(), port: -1 };
     match (found, code) {
         (Some(member), _) => (code, member),
         (None, ErrorCode::None) => (ErrorCode::CoordinatorNotAvailable, nobody),

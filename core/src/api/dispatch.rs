@@ -53,6 +53,20 @@ pub(super) fn resume(broker: &mut Broker, mut context: Context, request: Request
         Request::ApiVersions(request) => api_versions::handle(broker, &context, &request),
         Request::ApiVersionsUnsupported => api_versions::unsupported(broker, &context),
         Request::Metadata(request) => topics::metadata(broker, context, request),
+        Request::CreateTopics(_)
+        | Request::DeleteTopics(_)
+        | Request::CreatePartitions(_)
+        | Request::AlterConfigs(_)
+        | Request::IncrementalAlterConfigs(_)
+        | Request::UpdateFeatures(_)
+        | Request::CreateAcls(_)
+        | Request::DeleteAcls(_)
+        | Request::AlterUserScramCredentials(_)
+        | Request::AlterClientQuotas(_)
+            if broker.is_told_of_topics() =>
+        {
+            refuse(broker, &context, &request, ErrorCode::NotController);
+        }
         Request::CreateTopics(request) => topics::create(broker, context, request),
         Request::DeleteTopics(request) => topics::delete(broker, context, request),
         Request::DeleteRecords(request) => delete_records::handle(broker, context, request),

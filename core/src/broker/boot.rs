@@ -27,6 +27,10 @@ const SET_ASIDE_MS: u64 = 5;
 impl<L: Listener> Broker<L> {
     pub(crate) fn start(&mut self) {
         self.phase = Phase::Recovering;
+        if self.is_told_of_topics() {
+            let founding = self.meta.plan_founding();
+            self.metadata_persisted(&founding, self.metadata_end);
+        }
         self.store.start();
     }
 

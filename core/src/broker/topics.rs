@@ -131,7 +131,7 @@ impl<L: Listener> Broker<L> {
             }
             MetaChange::GroupConfigChanged { group } => self.group_config_changed(&group),
             // Somebody else's creation, too, makes a name another topic's.
-            MetaChange::TopicCreated { name, .. } if self.cluster.is_some() => {
+            MetaChange::TopicCreated { name, .. } if self.is_in_bucket() => {
                 if !name.is_internal() {
                     self.txn.forget_partitions(&name);
                 }

@@ -3,6 +3,15 @@
 //! A *member* ([`Node::member`](crate::node::Node::member)) leads what it is told to lead. Who leads
 //! what, and the records that are committed, are kept outside: by a store that takes an append only
 //! from the newest leader. A node that is no member knows nothing of this; it leads everything.
+//!
+//! A node [in a bucket](crate::node::Node::in_bucket) brings that store along:
+//!
+//! | room | holds |
+//! |---|---|
+//! | [`chain`] | the journal of a member's life, and its seal |
+//! | [`logs`] | checkpoints, the objects of a log, takeovers |
+//! | [`metadata`] | who is there and who leads what |
+//! | [`membership`] | all of these as one machine |
 
 mod bucket;
 mod chain;
@@ -10,23 +19,21 @@ mod keys;
 mod logs;
 mod membership;
 mod metadata;
+mod told;
 
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
-
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket};
-pub use self::logs::known::Known;
-pub use self::membership::MembershipConfig;
-pub(crate) use self::membership::{Membership, Said};
+pub(crate) use self::logs::known::Known;
+pub(crate) use self::membership::{Membership, MembershipConfig, Said};
 pub use self::metadata::observer::Observer;
+pub(crate) use self::told::{Earlier, ProposalId, Told};
 
 use crate::batch::StoredBatch;
-use crate::file::Elsewhere;
-use crate::partition::AbortedTxn;
 use crate::time::Timestamp;
-use crate::types::{Offset, PartitionId, ProducerId};
+use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 use crate::wire::Response;
 
 /// One life of a member, from its start to its end: the number of the metadata that announced it.
@@ -63,8 +70,25 @@ pub struct Member {
     pub host: String,
     /// Its advertised port.
     pub port: i32,
+}
+
+/// Where a member over a bucket is found, by each of its listeners.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Contact {
+    /// Its `node.id`.
+    pub id: NodeId,
+    /// The host of its first listener.
+    pub host: String,
+    /// The port of that.
+    pub port: i32,
     /// All its advertised listeners, as `advertised.listeners` has them.
     pub listeners: String,
+}
+
+impl From<&Contact> for Member {
+    fn from(contact: &Contact) -> Self {
+        Self { id: contact.id, host: contact.host.clone(), port: contact.port }
+    }
 }
 
 /// Who leads a partition.
@@ -77,31 +101,27 @@ pub struct Leader {
     pub epoch: i32,
 }
 
-/// Who is there, and news of who leads what. Older news of a partition (by its epoch) are ignored,
-/// so these may arrive in any order.
+/// A topic, and who leads its partitions.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct PlacedTopic {
+    /// Its name.
+    pub name: TopicName,
+    /// Its id.
+    pub id: TopicId,
+    /// Its own settings.
+    pub configs: Vec<(String, String)>,
+    /// The leaders of partitions `0..`.
+    pub leaders: Vec<Leader>,
+}
+
+/// Who is there and who leads what, as of some time. Older news of a partition (by its epoch) are
+/// ignored, so these may arrive in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Placement {
     /// All members.
     pub members: Vec<Member>,
-    /// The leaders of some partitions.
-    pub leaders: Vec<(PartitionId, Leader)>,
-}
-
-/// A change of the metadata that a node asks for, numbered by the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ProposalId(pub u64);
-
-/// What of a log is not given to its leader, but left where it is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Earlier {
-    /// The files that it is in, ascending.
-    pub segments: Vec<Elsewhere>,
-    /// The offset behind them.
-    pub end: Offset,
-    /// Below this offset compaction may have left holes.
-    pub holes_end: Offset,
-    /// What is known of them without reading them.
-    pub known: Known,
+    /// All topics.
+    pub topics: Vec<PlacedTopic>,
 }
 
 /// A partition that this node leads from now on, with everything that was committed of it.
@@ -113,9 +133,7 @@ pub struct Lead {
     pub epoch: i32,
     /// First readable offset.
     pub log_start: Offset,
-    /// What stays where it is, if anything does.
-    pub earlier: Option<Earlier>,
-    /// Every other committed batch, in order.
+    /// Every committed batch, in order.
     pub batches: Vec<StoredBatch>,
 }
 
@@ -162,35 +180,10 @@ pub enum PeerError {
 /// What only a member is told.
 #[derive(Clone, Debug)]
 pub enum ClusterInput {
-    /// Records of the metadata that all members share, in the order in which all of them get them,
-    /// from the first on in each life.
-    Metadata {
-        /// The offset of the first.
-        offset: Offset,
-        /// The records.
-        records: Vec<Bytes>,
-        /// What they were asked for by, if that was this node in this life.
-        proposal: Option<ProposalId>,
-    },
-    /// A [`ClusterOutput::Propose`] came to nothing: somebody else changed the same meanwhile.
-    Refused(ProposalId),
-    /// Who leads what. The first one says that the metadata are there, and the node may serve.
-    Placement(Placement),
+    /// Who leads what.
+    Placement(Arc<Placement>),
     /// This node leads a partition.
     Lead(Lead),
-    /// What this node reads elsewhere of a log that it leads was compacted.
-    Compacted {
-        /// The log.
-        partition: PartitionId,
-        /// Where it is now.
-        segments: Vec<Elsewhere>,
-        /// The offset behind them.
-        end: Offset,
-        /// Of the aborted transactions whose markers are there, these are left.
-        aborted: Vec<AbortedTxn>,
-    },
-    /// Somebody else may lead these from now on; who does is not known yet.
-    Lose(Vec<PartitionId>),
     /// What [`ClusterOutput::Confirm`] asked for is committed, but for the changes of these
     /// partitions: somebody else leads them now.
     Confirmed {
@@ -232,14 +225,6 @@ pub enum ClusterOutput {
         id: ConfirmId,
         /// The changes, in order; of one partition always at one epoch.
         changes: Vec<SharedChange>,
-    },
-    /// Add records to the metadata that all members share. [`ClusterInput::Metadata`] brings them
-    /// back, or [`ClusterInput::Refused`] ends it.
-    Propose {
-        /// Comes back with them.
-        id: ProposalId,
-        /// The records; they stand or fall together.
-        records: Vec<Bytes>,
     },
     /// Perform an operation on the bucket; [`ClusterInput::Bucket`] ends it.
     Bucket {

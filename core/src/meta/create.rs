@@ -65,15 +65,13 @@ pub struct TopicPlan {
     pub replication_factor: i16,
     /// The topic's own settings.
     pub configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// Who is to lead its partitions, where that was wished for.
-    pub leaders: Vec<i32>,
     /// What to append to the metadata log, in one batch; empty when only validated.
     pub records: Vec<Bytes>,
 }
 
 /// The records of a topic of a cluster of several nodes, which work out who leads it.
-#[must_use]
-pub fn topic_records(
+#[cfg(test)]
+pub(crate) fn topic_records(
     name: &TopicName,
     id: TopicId,
     partitions: i32,
@@ -172,14 +170,34 @@ impl Meta {
             partitions,
             replication_factor: 1,
             configs,
-            leaders: assigned.into_values().collect(),
             records: vec![],
         };
         if !validate_only {
-            plan.records = self.creation_records(&plan);
+            plan.records = self.creation_records(&plan, &assigned);
             self.creating.insert(plan.name.clone(), plan.id);
         }
         Ok(plan)
+    }
+
+    /// Plans a topic that was created elsewhere; `None` when it is known or on its way.
+    pub fn plan_placed(
+        &mut self,
+        name: &TopicName,
+        id: TopicId,
+        partitions: i32,
+        configs: &[(String, String)],
+    ) -> Option<TopicPlan> {
+        if self.topics.contains_key(name) || self.creating.contains_key(name) {
+            return None;
+        }
+        let configs = configs.iter().map(|(key, value)| (Arc::from(&**key), Arc::from(&**value)));
+        let configs = configs.collect();
+        let name = name.clone();
+        let mut plan =
+            TopicPlan { name, id, partitions, replication_factor: 1, configs, records: vec![] };
+        plan.records = self.creation_records(&plan, &BTreeMap::new());
+        self.creating.insert(plan.name.clone(), id);
+        Some(plan)
     }
 
     /// The creation of a planned topic could not be written: the name is free again.
@@ -287,7 +305,7 @@ impl Meta {
 
     /// The topic, its settings, then its partitions, so that a replay knows the settings when
     /// the first partition comes to be.
-    fn creation_records(&self, plan: &TopicPlan) -> Vec<Bytes> {
+    fn creation_records(&self, plan: &TopicPlan, leaders: &BTreeMap<i32, i32>) -> Vec<Bytes> {
         let topic = MetaRecord::Topic { name: plan.name.clone(), id: plan.id };
         let configs = plan.configs.iter().map(|(name, value)| MetaRecord::Config {
             resource_type: CONFIG_OF_TOPIC,
@@ -296,7 +314,7 @@ impl Meta {
             value: Some(value.clone()),
         });
         let partitions = (0..plan.partitions).map(|partition| {
-            let wanted = plan.leaders.get(partition as usize).copied();
+            let wanted = leaders.get(&partition).copied();
             self.partition_record(plan.id, partition, wanted)
         });
         let records = [topic].into_iter().chain(configs).chain(partitions);

@@ -46,9 +46,9 @@ pub use self::configs::{
     ConfigKind, TOPIC_CONFIGS, TOPIC_PENDING, TopicConfig, TopicSettings, topic_config,
 };
 pub(crate) use self::create::NAME_BYTES_MAX;
-pub use self::create::{
-    PARTITIONS_PER_REQUEST_MAX, TopicPlan, TopicSpec, check_topic_name, topic_records,
-};
+#[cfg(test)]
+pub(crate) use self::create::topic_records;
+pub use self::create::{PARTITIONS_PER_REQUEST_MAX, TopicPlan, TopicSpec, check_topic_name};
 pub use self::describe::{ConfigSource, Described, Synonym};
 pub use self::error::MetaError;
 pub use self::features::{

@@ -18,7 +18,7 @@ pub use self::figures::{
 use self::shared::Shared;
 use crate::access::Access;
 use crate::api::{self, Broker, Clients, Context};
-use crate::cluster::Member;
+use crate::cluster::Contact;
 use crate::config::{BrokerConfig, LogLevels};
 use crate::io::{ConnId, Input, Output};
 use crate::meta::Unenforced;
@@ -57,7 +57,7 @@ impl Node {
     #[must_use]
     pub fn in_bucket(config: BrokerConfig) -> Self {
         let clients = Clients::new(&config);
-        let mut broker = Broker::member(config, clients);
+        let mut broker = Broker::in_bucket(config, clients);
         let shared = Some(alloc::boxed::Box::new(Shared::new(&mut broker)));
         Self { broker, shared }
     }
@@ -204,10 +204,10 @@ impl<'a> View<'a> {
         self.broker.meta.unenforced()
     }
 
-    /// Everybody who is there, this node included; nobody where it is no member, or not yet.
+    /// Everybody who is there, this node included; nobody where it is in no bucket, or not yet.
     #[must_use]
-    pub fn members(&self) -> &'a [Member] {
-        self.broker.known_members()
+    pub fn members(&self) -> &'a [Contact] {
+        self.shared.map_or(&[], Shared::contacts)
     }
 
     /// Whether this node keeps its logs in a bucket and is a member now, as far as it knows: others

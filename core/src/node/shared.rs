@@ -7,7 +7,7 @@
 use alloc::collections::VecDeque;
 
 use crate::api::Broker;
-use crate::cluster::{ClusterInput, ClusterOutput, Member, Membership, MembershipConfig, Said};
+use crate::cluster::{ClusterInput, ClusterOutput, Contact, Membership, MembershipConfig, Said};
 use crate::io::{FileError, FileOp, FileOutcome, Input, Output, Ticket};
 use crate::mark;
 use crate::time::{Now, Timestamp};
@@ -30,7 +30,7 @@ impl Shared {
     pub(super) fn new(broker: &mut Broker) -> Self {
         let config = &broker.config;
         let membership = MembershipConfig {
-            member: Member {
+            member: Contact {
                 id: config.node_id,
                 host: config.advertised_host.clone(),
                 port: config.advertised_port,
@@ -97,6 +97,9 @@ impl Shared {
                 }
                 continue;
             }
+            while let Some((id, records)) = broker.poll_proposal() {
+                self.membership.propose(id, records);
+            }
             if let Some(output) = self.release(now.at) {
                 return Some(output);
             }
@@ -114,7 +117,7 @@ impl Shared {
                     broker.end_input();
                 }
                 Some(Said::News(news)) => {
-                    broker.cluster_input(news);
+                    broker.hear(news);
                     broker.end_input();
                 }
                 None if self.stopping && self.membership.has_left() => {
@@ -161,6 +164,10 @@ impl Shared {
     /// Whether others know it as a member, as far as it knows.
     pub(super) const fn is_member(&self) -> bool {
         !self.membership.is_out()
+    }
+
+    pub(super) fn contacts(&self) -> &[Contact] {
+        self.membership.contacts()
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
-use verdict_core::cluster::{ClusterOutput, Member};
+use verdict_core::cluster::{ClusterOutput, Contact};
 
 use crate::driven::{Driven, Machine};
 use crate::messages::Notice;
@@ -36,12 +36,12 @@ impl Ways {
         _: &Arc<Driven<M>>,
         _: &watch::Receiver<Phase>,
         _: (Arc<Meters>, mpsc::UnboundedSender<Notice>),
-        _: watch::Sender<Vec<Member>>,
+        _: watch::Sender<Vec<Contact>>,
     ) -> std::io::Result<(Self, Worker)> {
         match plan.0 {}
     }
 
-    pub(crate) fn know(&self, _: &[Member]) {
+    pub(crate) fn know(&self, _: &[Contact]) {
         match self.0 {}
     }
 

@@ -4,7 +4,7 @@
 //! A listener's own settings hold for both of its ends, as in Apache Kafka: what it trusts and shows,
 //! and the password in the login module of its mechanism.
 
-use verdict_core::cluster::Member;
+use verdict_core::cluster::Contact;
 
 use crate::client::{Entry, Login};
 use crate::listeners::{self, Protocol};
@@ -68,7 +68,7 @@ impl Among {
     }
 
     /// Where a member is reached.
-    pub(super) fn address(&self, member: &Member) -> Result<String, String> {
+    pub(super) fn address(&self, member: &Contact) -> Result<String, String> {
         let address = listeners::told(&member.listeners, &self.listener);
         let address = address.ok_or_else(|| format!("it has no listener {}", self.listener))?;
         Ok(listeners::address(&address))
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn members_are_reached_by_the_listener_that_is_named() {
-        let member = Member {
+        let member = Contact {
             id: 2,
             host: "out".into(),
             port: 1,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ClusterOutput, Member};
+use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ClusterOutput, Contact};
 
 use self::among::Among;
 use self::bucket::Bucket;
@@ -34,7 +34,7 @@ const PATIENCE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Ways {
     bucket: mpsc::UnboundedSender<(BucketTicket, BucketOp)>,
     peers: mpsc::UnboundedSender<Errand>,
-    members: watch::Sender<Vec<Member>>,
+    members: watch::Sender<Vec<Contact>>,
 }
 
 /// Where a broker that is one of several keeps its logs, and how it gets in to the others.
@@ -72,7 +72,7 @@ impl Ways {
         node: &Arc<Driven<M>>,
         phase: &watch::Receiver<Phase>,
         (meters, notices): (Arc<Meters>, mpsc::UnboundedSender<Notice>),
-        members: watch::Sender<Vec<Member>>,
+        members: watch::Sender<Vec<Contact>>,
     ) -> std::io::Result<(Self, Worker)> {
         let (ops, to_do) = mpsc::unbounded_channel();
         let (peers, errands) = mpsc::unbounded_channel();
@@ -96,7 +96,7 @@ impl Ways {
     }
 
     /// Who is there, from now on.
-    pub(crate) fn know(&self, members: &[Member]) {
+    pub(crate) fn know(&self, members: &[Contact]) {
         self.members.send_if_modified(|known| {
             let is_news = *known != members;
             if is_news {

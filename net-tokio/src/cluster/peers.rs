@@ -14,7 +14,7 @@ use kacrab_protocol::KafkaString;
 
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
-use verdict_core::cluster::{ClusterInput, Member, NodeId, PeerError, PeerRequestId};
+use verdict_core::cluster::{ClusterInput, Contact, NodeId, PeerError, PeerRequestId};
 use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 
 use super::Among;
@@ -37,7 +37,7 @@ pub(super) struct Others {
     /// How long they have for an answer.
     pub(super) patience: Duration,
     /// Where they are.
-    pub(super) members: watch::Receiver<Vec<Member>>,
+    pub(super) members: watch::Receiver<Vec<Contact>>,
 }
 
 /// A request to another member.
@@ -107,7 +107,7 @@ async fn go(
 
 /// The way to one member.
 struct Link {
-    member: Member,
+    member: Contact,
     places: Semaphore,
     now: Mutex<Now>,
 }
@@ -132,7 +132,7 @@ struct Connection {
 }
 
 impl Link {
-    fn new(member: Member) -> Self {
+    fn new(member: Contact) -> Self {
         Self { member, places: Semaphore::new(CONNECTIONS_MAX), now: Mutex::default() }
     }
 
@@ -228,7 +228,7 @@ impl Link {
         let mut now = self.now();
         if now.complained_at.is_none_or(|at| at.elapsed() >= COMPLAINT_PAUSE) {
             now.complained_at = Some(Instant::now());
-            let Member { id, host, port, .. } = &self.member;
+            let Contact { id, host, port, .. } = &self.member;
             tracing::warn!(node_id = id, reason, "member {host}:{port} is not reached");
         }
     }

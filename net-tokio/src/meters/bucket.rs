@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use verdict_core::cluster::{BucketOutcome, Member, NodeId};
+use verdict_core::cluster::{BucketOutcome, Contact, NodeId};
 
 use crate::histogram::Histogram;
 
@@ -47,7 +47,7 @@ impl BucketMeter {
     }
 
     /// Others know this one as a member, or do not any more; and who is there.
-    pub(crate) fn is_member(&self, is_member: bool, members: &[Member], own: NodeId) {
+    pub(crate) fn is_member(&self, is_member: bool, members: &[Contact], own: NodeId) {
         self.is_member.store(is_member, Relaxed);
         self.members.store(members.len(), Relaxed);
         self.is_first.store(members.iter().all(|member| member.id >= own), Relaxed);

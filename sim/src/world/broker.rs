@@ -18,7 +18,6 @@ use verdict_core::wire::Request;
 use verdict_page::Kind;
 
 use self::deaths::Moment;
-use super::cluster::Cluster;
 use super::env::{EPOCH_MS, Env};
 use super::named_files;
 use super::names::{answer_numbers, api_name};
@@ -287,10 +286,6 @@ impl Broker {
         self.plan_death(env);
         self.head(env, Kind::Note, || "starts".to_owned());
         self.handle(env, Input::Start);
-        let welcome = env.cluster.as_ref().map(Cluster::welcome);
-        for input in welcome.into_iter().flatten() {
-            self.news(env, input);
-        }
     }
 
     /// The settings that this life begins with.

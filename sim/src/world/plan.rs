@@ -296,10 +296,7 @@ impl Plan {
         let internal =
             (config.offsets_topic_num_partitions, config.transaction_state_log_num_partitions);
         (*count > 1 || *bucket)
-            .then(|| {
-                let first = (*first_leader, config.transaction_version);
-                Cluster::new(*count, of_old.clone(), self.parts, internal, first)
-            })
+            .then(|| Cluster::new(*count, of_old.clone(), self.parts, internal, *first_leader))
             .map(|cluster| cluster.asked_by_clients(*asked).in_bucket(*bucket))
     }
 }

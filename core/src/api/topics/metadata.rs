@@ -28,6 +28,7 @@ const ASKS_FOR_CREATION: i16 = 4;
 
 pub(crate) fn metadata(broker: &mut Broker, context: Context, request: MetadataRequestData) {
     let may_create = broker.config.auto_create_topics_enable
+        && !broker.is_told_of_topics()
         && !context.resumed
         && (context.version < ASKS_FOR_CREATION || request.allow_auto_topic_creation);
     let created =

@@ -19,7 +19,7 @@ const IMPORT_RETRY_MS: u64 = 100;
 
 impl<L: Listener> Broker<L> {
     /// This node is to lead a partition.
-    pub(super) fn lead(&mut self, lead: Lead) {
+    pub(super) fn lead(&mut self, lead: Lead, earlier: Option<Earlier>) {
         let (id, epoch) = (lead.partition, lead.epoch);
         let node = self.config.node_id;
         let Some(cluster) = &mut self.cluster else { return };
@@ -36,7 +36,7 @@ impl<L: Listener> Broker<L> {
         cluster.leaders.insert(id, Leader { node, epoch });
         self.lose(id);
         let after = self.newest_turn();
-        let import = Import { lead, step: Step::Clearing, after };
+        let import = Import { lead, earlier, step: Step::Clearing, after };
         if let Some(cluster) = &mut self.cluster {
             cluster.imports.insert(id, import);
         }
@@ -86,7 +86,7 @@ impl<L: Listener> Broker<L> {
             return;
         };
         let epoch = import.lead.epoch;
-        let import_is_whole = import.lead.earlier.is_none();
+        let import_is_whole = import.earlier.is_none();
         let undecided = self.unpersisted.front().map(|(turn, _)| *turn);
         if undecided.zip(import.after).is_some_and(|(oldest, after)| oldest <= after) {
             return;
@@ -119,7 +119,7 @@ impl<L: Listener> Broker<L> {
     /// The log of an import exists: it begins with what is elsewhere.
     fn begin_elsewhere(&mut self, id: PartitionId) {
         let import = self.cluster.as_ref().and_then(|own| own.imports.get(&id));
-        if let Some(earlier) = import.and_then(|import| import.lead.earlier.clone()) {
+        if let Some(earlier) = import.and_then(|import| import.earlier.clone()) {
             let Earlier { segments, end, holes_end, .. } = earlier;
             self.store.begin_elsewhere(id, segments, end, holes_end);
         }
@@ -198,15 +198,15 @@ impl<L: Listener> Broker<L> {
 
     fn import_done(&mut self, id: PartitionId) {
         let Some(topic) = self.topic_partition(id) else { return };
-        let Some(Import { lead, .. }) =
+        let Some(Import { lead, earlier, .. }) =
             self.cluster.as_mut().and_then(|own| own.imports.remove(&id))
         else {
             return;
         };
-        let earlier_end = lead.earlier.as_ref().map_or(0, |earlier| earlier.end);
+        let earlier_end = earlier.as_ref().map_or(0, |earlier| earlier.end);
         let log_end = lead.batches.last().map_or(earlier_end, |batch| batch.last_offset() + 1);
         let log_end = log_end.max(lead.log_start);
-        let known = lead.earlier.map(|earlier| earlier.known).unwrap_or_default();
+        let known = earlier.map(|earlier| earlier.known).unwrap_or_default();
         let log = RecoveredLog {
             id,
             topic: topic.clone(),

@@ -6,8 +6,7 @@ use bytes::Bytes;
 
 use crate::broker::after_turn::Failure;
 use crate::broker::{AfterTurn, Broker, Listener};
-use crate::cluster::{ClusterOutput, ProposalId};
-use crate::io::Output;
+use crate::cluster::ProposalId;
 use crate::types::Offset;
 
 /// A change that was asked for.
@@ -15,6 +14,8 @@ use crate::types::Offset;
 pub(super) struct Proposal {
     id: ProposalId,
     records: Vec<Bytes>,
+    /// Its part in the cluster has heard of it.
+    is_polled: bool,
     /// What waits for it besides the image.
     waiting: Vec<AfterTurn>,
 }
@@ -25,8 +26,16 @@ impl<L: Listener> Broker<L> {
         let Some(cluster) = &mut self.cluster else { return };
         let id = ProposalId(cluster.next_proposal);
         cluster.next_proposal += 1;
-        cluster.proposals.push(Proposal { id, records: records.clone(), waiting: Vec::new() });
-        self.output(Output::Cluster(ClusterOutput::Propose { id, records }));
+        cluster.proposals.push(Proposal { id, records, is_polled: false, waiting: Vec::new() });
+    }
+
+    /// The next change that is asked for.
+    pub(crate) fn poll_proposal(&mut self) -> Option<(ProposalId, Vec<Bytes>)> {
+        let proposals = &mut self.cluster.as_mut()?.proposals;
+        let polled = proposals.partition_point(|proposal| proposal.is_polled);
+        let proposal = proposals.get_mut(polled)?;
+        proposal.is_polled = true;
+        Some((proposal.id, proposal.records.clone()))
     }
 
     /// Lets something wait for the change of the metadata that was written last.

@@ -22,7 +22,9 @@ use alloc::vec::Vec;
 
 use super::after_turn::{AfterTurn, Failure};
 use super::{Broker, Listener, Notice};
-use crate::cluster::{Change, ClusterInput, ClusterOutput, Leader, Member, NodeId, SharedChange};
+use crate::cluster::{
+    Change, ClusterInput, ClusterOutput, Leader, Member, NodeId, SharedChange, Told,
+};
 use crate::config::BrokerConfig;
 use crate::io::Output;
 use crate::mark;
@@ -42,33 +44,55 @@ impl<L: Listener> Broker<L> {
         broker
     }
 
+    /// A member that shares its metadata with the others, and may change them.
+    pub(crate) fn in_bucket(config: BrokerConfig, clients: L) -> Self {
+        let mut broker = Self::member(config, clients);
+        broker.cluster.get_or_insert_default().is_in_bucket = true;
+        broker
+    }
+
+    /// Whether it is such a one.
+    pub(crate) fn is_in_bucket(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_in_bucket)
+    }
+
+    /// Whether topics are created and deleted elsewhere, so that it only hears of them.
+    pub(crate) fn is_told_of_topics(&self) -> bool {
+        self.is_member() && !self.is_in_bucket()
+    }
+
     /// Whether it is one of several.
     pub(crate) const fn is_member(&self) -> bool {
         self.cluster.is_some()
     }
 
-    /// Takes news for a member.
-    pub(crate) fn cluster_input(&mut self, input: ClusterInput) {
-        match input {
-            ClusterInput::Metadata { offset, records, proposal } => {
+    /// Takes news from its own part in the cluster.
+    pub(crate) fn hear(&mut self, told: Told) {
+        match told {
+            Told::Input(input) => self.cluster_input(input),
+            Told::Metadata { offset, records, proposal } => {
                 self.metadata_shared(offset, &records, proposal);
             }
-            // For its part in the cluster, which stands before it.
-            ClusterInput::Bucket { .. } => {}
-            ClusterInput::Refused(proposal) => self.proposal_refused(proposal),
-            ClusterInput::Placement(placement) => self.placed(placement),
-            ClusterInput::Lead(lead) => self.lead(lead),
-            ClusterInput::Compacted { partition, segments, end, aborted } => {
+            Told::Refused(proposal) => self.proposal_refused(proposal),
+            Told::Leaders { members, leaders } => self.led_by(members, leaders),
+            Told::Lead(lead, earlier) => self.lead(lead, earlier),
+            Told::Compacted { partition, segments, end, aborted } => {
                 self.store.compacted_elsewhere(partition, segments, end);
                 if let Some(partition) = self.partitions.get_mut(&partition) {
                     partition.cleaned(end, aborted);
                 }
             }
-            ClusterInput::Lose(ids) => {
-                for id in ids {
-                    self.forget_leader(id);
-                }
-            }
+            Told::Lose(ids) => ids.into_iter().for_each(|id| self.forget_leader(id)),
+        }
+    }
+
+    /// Takes news for a member.
+    pub(crate) fn cluster_input(&mut self, input: ClusterInput) {
+        match input {
+            // For its part in the cluster, which stands before it.
+            ClusterInput::Bucket { .. } => {}
+            ClusterInput::Placement(placement) => self.placed(&placement),
+            ClusterInput::Lead(lead) => self.lead(lead, None),
             ClusterInput::Confirmed { id, fenced } => self.confirmed(id, fenced),
             ClusterInput::Answer { id, result } => self.peer_answered(id, result),
             ClusterInput::ProducerIds { first, count } if count > 0 => {
@@ -106,11 +130,6 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Those of whom the metadata say that they are there.
-    pub(crate) fn known_members(&self) -> &[Member] {
-        self.cluster.as_ref().map_or(&[], |cluster| &cluster.members)
-    }
-
     /// Everybody who is there, this node included.
     pub(crate) fn members(&self) -> Vec<Member> {
         match &self.cluster {
@@ -130,7 +149,6 @@ impl<L: Listener> Broker<L> {
             id: self.config.node_id,
             host: self.config.advertised_host.clone(),
             port: self.config.advertised_port,
-            listeners: self.config.advertised_listeners.clone(),
         }
     }
 

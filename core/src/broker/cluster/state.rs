@@ -7,7 +7,9 @@ use kacrab_protocol::KafkaString;
 
 use super::metadata::Proposal;
 use crate::broker::after_turn::AfterTurn;
-use crate::cluster::{ConfirmId, Lead, Leader, Member, NodeId, PeerRequestId, SharedChange};
+use crate::cluster::{
+    ConfirmId, Earlier, Lead, Leader, Member, NodeId, PeerRequestId, SharedChange,
+};
 use crate::store::TurnId;
 use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{Marker, PartitionId, TopicPartition};
@@ -15,6 +17,8 @@ use crate::types::{Marker, PartitionId, TopicPartition};
 /// A member's knowledge of the others, and of its own part.
 #[derive(Clone, Debug, Default)]
 pub(in crate::broker) struct Cluster {
+    /// Whether it shares metadata and logs with the others in a bucket.
+    pub(super) is_in_bucket: bool,
     /// Everybody who is there; empty until the metadata are.
     pub(super) members: Vec<Member>,
     /// The newest leader known of each partition.
@@ -53,7 +57,7 @@ impl Cluster {
 
     /// Whether the metadata are there.
     pub(in crate::broker) const fn has_metadata(&self) -> bool {
-        !self.members.is_empty()
+        !self.is_in_bucket || !self.members.is_empty()
     }
 
     pub(super) fn member(&self, id: NodeId) -> Option<&Member> {
@@ -76,6 +80,7 @@ pub(super) struct Unconfirmed {
 #[derive(Clone, Debug)]
 pub(super) struct Import {
     pub(super) lead: Lead,
+    pub(super) earlier: Option<Earlier>,
     pub(super) step: ImportStep,
     /// Turns up to this one may hold what an earlier import wrote: until they are decided nobody
     /// knows what this node's disk has of the partition, and its first batch could be there twice.

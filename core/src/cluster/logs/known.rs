@@ -18,13 +18,13 @@ fn summary(batch: &StoredBatch) -> BatchSummary {
 
 /// What is known of a log below some offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known {
+pub(crate) struct Known {
     /// Its producers, as Apache Kafka's snapshots have them; empty when there were none.
-    pub producers: Bytes,
+    pub(crate) producers: Bytes,
     /// Aborted transactions, ascending by marker.
-    pub aborted: Vec<AbortedTxn>,
+    pub(crate) aborted: Vec<AbortedTxn>,
     /// The leaders' epochs with their first offsets.
-    pub leader_epochs: Vec<(i32, Offset)>,
+    pub(crate) leader_epochs: Vec<(i32, Offset)>,
 }
 
 impl Known {

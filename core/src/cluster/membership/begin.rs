@@ -11,7 +11,7 @@ use crate::cluster::chain::journal::{Journal, Turn};
 use crate::cluster::chain::object::Kind;
 use crate::cluster::chain::watch::Watch;
 use crate::cluster::metadata::entry::{Entry, FORMAT};
-use crate::cluster::{ClusterInput, Life, keys};
+use crate::cluster::{Life, Told, keys};
 use crate::mark;
 use crate::time::Timestamp;
 
@@ -205,7 +205,7 @@ impl Membership {
             let own = self.config.member.id;
             let led = self.state.partitions().iter().filter(|(_, it)| it.leader == Some(own));
             let lost = led.map(|(id, _)| *id).collect();
-            self.said.push_back(Said::News(ClusterInput::Lose(lost)));
+            self.said.push_back(Said::News(Told::Lose(lost)));
             let stamp = (Kind::Seal, life, nonce);
             let creation = Creation::new(keys::journal(life, end), stamp, Vec::new());
             let op = creation.op();

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::ops::Purpose;
 use super::{Membership, Said};
 use crate::clean::JobDone;
-use crate::cluster::ClusterInput;
+use crate::cluster::Told;
 use crate::cluster::bucket::{BucketOp, BucketResult};
 use crate::cluster::chain::journal::Journal;
 use crate::cluster::logs::compaction::{Compacted, Compaction, Rules};
@@ -74,7 +74,7 @@ impl Membership {
             let mut segment = compacted.piece.elsewhere(of.0);
             segment.bytes = compacted.bytes_below(end);
             let aborted = compacted.known.aborted.iter().filter(|one| one.last_offset < end);
-            let news = ClusterInput::Compacted {
+            let news = Told::Compacted {
                 partition: of.0,
                 segments: alloc::vec![segment],
                 end,

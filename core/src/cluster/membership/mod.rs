@@ -43,7 +43,7 @@ use crate::cluster::metadata::entry::Entry;
 use crate::cluster::metadata::state::State;
 use crate::cluster::metadata::writer::Metadata;
 use crate::cluster::{
-    ClusterInput, ClusterOutput, ConfirmId, Life, Member, NodeId, Pause, SharedChange,
+    ClusterInput, ClusterOutput, ConfirmId, Contact, Life, NodeId, Pause, SharedChange, Told,
 };
 use crate::ids::IdSource;
 use crate::time::{Now, Timestamp};
@@ -56,33 +56,33 @@ const WATCHED_MAX: usize = 3;
 
 /// What a member has to know to join.
 #[derive(Clone, Debug)]
-pub struct MembershipConfig {
+pub(crate) struct MembershipConfig {
     /// Itself.
-    pub member: Member,
+    pub(crate) member: Contact,
     /// Whoever writes nothing for so long may be sealed.
-    pub lease_ms: u64,
+    pub(crate) lease_ms: u64,
     /// How long a turn waits for others while an object is on its way.
-    pub linger_ms: u64,
+    pub(crate) linger_ms: u64,
     /// How often is looked for news of the metadata.
-    pub poll_ms: u64,
+    pub(crate) poll_ms: u64,
     /// A checkpoint is written when the journal has grown by so much.
-    pub checkpoint_bytes: u64,
+    pub(crate) checkpoint_bytes: u64,
     /// How long compaction keeps tombstones, in ms, and how many bytes its keys may take; `None` where
     /// nothing is compacted.
-    pub compaction: Option<(i64, usize)>,
+    pub(crate) compaction: Option<(i64, usize)>,
     /// How long idle producers are remembered.
-    pub producer_id_expiration_ms: i64,
+    pub(crate) producer_id_expiration_ms: i64,
     /// 128 bits that differ in each life.
-    pub entropy: u128,
+    pub(crate) entropy: u128,
     /// The records that a new cluster begins with.
-    pub founding: Vec<Bytes>,
+    pub(crate) founding: Vec<Bytes>,
 }
 
 /// What a member's part in the cluster leads to.
 #[derive(Clone, Debug)]
 pub(crate) enum Said {
     /// News for the node.
-    News(ClusterInput),
+    News(Told),
     /// An operation on the bucket.
     Op(BucketTicket, BucketOp),
     /// Work to be done beside the node, with its number.
@@ -110,6 +110,8 @@ pub(crate) struct Membership {
     ids: IdSource,
     phase: Phase,
     state: State,
+    /// Who is there, as the node was told.
+    contacts: Vec<Contact>,
     metadata: Metadata,
     ahead: Ahead,
     /// Of the life that goes on, if there is one.
@@ -157,6 +159,7 @@ impl Membership {
             ids: IdSource::new(config.entropy),
             phase: Phase::default(),
             state: State::default(),
+            contacts: Vec::new(),
             metadata: Metadata::default(),
             ahead: Ahead::default(),
             journal: None,
@@ -196,6 +199,11 @@ impl Membership {
         self.said.pop_front()
     }
 
+    /// Who is there.
+    pub(crate) fn contacts(&self) -> &[Contact] {
+        &self.contacts
+    }
+
     /// Until when nobody can have sealed this life, whatever the clocks of others say.
     fn leased_until(&self) -> Option<Timestamp> {
         let proven_at = self.journal.as_ref()?.proven_at()?;
@@ -222,7 +230,6 @@ impl Membership {
     ) -> Option<ClusterOutput> {
         match output {
             ClusterOutput::Confirm { id, changes } => self.confirm(now, id, changes),
-            ClusterOutput::Propose { id, records } => self.propose(id, records),
             ClusterOutput::WantProducerIds => {
                 self.metadata.wish(Entry::ProducerIds { count: PRODUCER_IDS });
             }
@@ -258,7 +265,7 @@ impl Membership {
     /// Tells the node of turns that are committed, but for what was refused.
     fn confirmed(&mut self, turns: impl IntoIterator<Item = Turn>) {
         for Turn { id, fenced, .. } in turns {
-            self.said.push_back(Said::News(ClusterInput::Confirmed { id, fenced }));
+            self.said.push_back(Said::News(Told::Input(ClusterInput::Confirmed { id, fenced })));
         }
     }
 

@@ -14,7 +14,7 @@ use crate::cluster::logs::takeover::Taken;
 use crate::cluster::metadata::entry::{self, Entry};
 use crate::cluster::metadata::state::News;
 use crate::cluster::metadata::writer::Object;
-use crate::cluster::{ClusterInput, Earlier, Lead, Leader, Life, NodeId, Placement, ProposalId};
+use crate::cluster::{ClusterInput, Earlier, Lead, Leader, Life, Member, NodeId, ProposalId, Told};
 use crate::mark;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -48,7 +48,7 @@ impl Membership {
         self.tell(news, is_own);
         self.may_sweep = true;
         // Whoever is refused looks at what there is by then.
-        let refused = outdated.into_iter().map(|id| Said::News(ClusterInput::Refused(id)));
+        let refused = outdated.into_iter().map(|id| Said::News(Told::Refused(id)));
         self.said.extend(refused);
         if !self.lives().eq(members) {
             self.members_changed(now);
@@ -94,17 +94,17 @@ impl Membership {
 
     /// The node asks for a change. It may not have heard yet what others have changed: what it plans
     /// about the same is outdated then.
-    pub(super) fn propose(&mut self, id: ProposalId, records: Vec<Bytes>) {
+    pub(crate) fn propose(&mut self, id: ProposalId, records: Vec<Bytes>) {
         let touched = self.state.touched(&records);
         let is_outdated = self.said.iter().any(|said| match said {
-            Said::News(ClusterInput::Metadata { records, .. }) => {
+            Said::News(Told::Metadata { records, .. }) => {
                 !self.state.touched(records).is_disjoint(&touched)
             }
             _ => false,
         });
         if is_outdated {
             mark!(ProposalOutdated);
-            self.said.push_back(Said::News(ClusterInput::Refused(id)));
+            self.said.push_back(Said::News(Told::Refused(id)));
         } else {
             self.metadata.wish(Entry::Records { proposal: id.0, records });
         }
@@ -116,12 +116,15 @@ impl Membership {
             match one {
                 News::Records { offset, records, proposal } => {
                     let proposal = is_own.then_some(ProposalId(proposal));
-                    let input = ClusterInput::Metadata { offset, records, proposal };
+                    let input = Told::Metadata { offset, records, proposal };
                     self.said.push_back(Said::News(input));
                 }
                 News::Led(id, leader) => leaders.push((id, leader)),
                 News::ProducerIds { first, count } if is_own => {
-                    self.said.push_back(Said::News(ClusterInput::ProducerIds { first, count }));
+                    self.said.push_back(Said::News(Told::Input(ClusterInput::ProducerIds {
+                        first,
+                        count,
+                    })));
                 }
                 News::ProducerIds { .. } => {}
             }
@@ -143,8 +146,9 @@ impl Membership {
 
     fn place(&mut self, leaders: Vec<(PartitionId, Leader)>) {
         let members = self.state.members().values().map(|joined| joined.member.clone());
-        let placement = Placement { members: members.collect(), leaders: leaders.clone() };
-        self.said.push_back(Said::News(ClusterInput::Placement(placement)));
+        self.contacts = members.collect();
+        let members = self.contacts.iter().map(Member::from).collect();
+        self.said.push_back(Said::News(Told::Leaders { members, leaders: leaders.clone() }));
         for (id, leader) in leaders {
             self.takeovers.forget(id);
             if leader.node != self.config.member.id {
@@ -176,8 +180,8 @@ impl Membership {
         });
         let read_below = image.pieces_end();
         self.logs.insert((id, epoch), Image { read_below, ..image });
-        let lead = Lead { partition: id, epoch, log_start, earlier, batches };
-        self.said.push_back(Said::News(ClusterInput::Lead(lead)));
+        let lead = Lead { partition: id, epoch, log_start, batches };
+        self.said.push_back(Said::News(Told::Lead(lead, earlier)));
     }
 
     /// Others are there, or not any more: each member watches those that follow it, in a ring.

@@ -12,7 +12,7 @@ use crate::cluster::logs::compaction::Compaction;
 use crate::cluster::logs::reads::Read;
 use crate::cluster::logs::takeover;
 use crate::cluster::metadata::entry::Entry;
-use crate::cluster::{ClusterInput, Life, keys};
+use crate::cluster::{Life, Told, keys};
 use crate::file::FilePath;
 use crate::time::Timestamp;
 
@@ -167,7 +167,7 @@ impl Membership {
                 // From the moment that it is written others may answer.
                 to.keys().for_each(|id| self.checkpoints.keep_pieces(*id));
                 let lost = to.keys().copied().collect();
-                self.said.push_back(Said::News(ClusterInput::Lose(lost)));
+                self.said.push_back(Said::News(Told::Lose(lost)));
                 let entry = Entry::Move { to: to.into_iter().collect(), end };
                 self.metadata.wish_as(journal.life(), entry);
             } else if leaving.is_asked && self.metadata.is_idle() {

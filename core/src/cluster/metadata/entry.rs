@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::cluster::{Life, Member, NodeId};
+use crate::cluster::{Contact, Life, NodeId};
 use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_string, put_uvarint};
 use crate::types::{PartitionId, TopicId};
 
@@ -21,7 +21,7 @@ pub(crate) enum Entry {
     /// The cluster begins; first of all.
     Found { format: i16 },
     /// A member's new life begins. It is called by the number of this object.
-    Join { member: Member },
+    Join { member: Contact },
     /// Another life was sealed: numbers of its journal from `end` on never were.
     End { life: Life, end: u64 },
     /// The writer leads these no more: what it says of them lies below `end` of its journal.
@@ -92,7 +92,7 @@ impl Entry {
         Ok(match kind {
             1 => Self::Found { format: reader.i16()? },
             2 => Self::Join {
-                member: Member {
+                member: Contact {
                     id: reader.i32()?,
                     host: String::from(reader.compact_string()?),
                     port: reader.i32()?,
@@ -160,7 +160,7 @@ mod tests {
         let entries = [
             Entry::Found { format: FORMAT },
             Entry::Join {
-                member: Member {
+                member: Contact {
                     id: 2,
                     host: "b".into(),
                     port: 9092,

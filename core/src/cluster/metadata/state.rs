@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::cluster::metadata::entry::{Entry, FORMAT};
-use crate::cluster::{Leader, Life, Member, NodeId};
+use crate::cluster::{Contact, Leader, Life, NodeId};
 use crate::meta::records::MetaRecord;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 
@@ -49,7 +49,7 @@ pub(crate) struct Placed {
 /// A member and its life.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Joined {
-    pub(crate) member: Member,
+    pub(crate) member: Contact,
     pub(crate) life: Life,
     /// How many partitions it leads.
     leads: usize,
@@ -172,7 +172,7 @@ impl State {
         Ok(news)
     }
 
-    fn join(&mut self, member: Member, news: &mut Vec<News>) {
+    fn join(&mut self, member: Contact, news: &mut Vec<News>) {
         // The life before has to be sealed first.
         if self.members.contains_key(&member.id) {
             return;
@@ -376,7 +376,7 @@ mod tests {
     }
 
     fn member(id: NodeId) -> Entry {
-        Entry::Join { member: Member { id, host: "h".into(), port: 1, listeners: "".into() } }
+        Entry::Join { member: Contact { id, host: "h".into(), port: 1, listeners: "".into() } }
     }
 
     fn apply(state: &mut State, writer: u64, entry: Entry) -> Vec<News> {

@@ -2,24 +2,23 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
 
 use super::verbs::{
-    COMMIT, LONG_MS, Who, add, add_offsets, added, batch, batched, create_topics, delete_records,
-    end, init, offsets_added, produce, txn_offset, txn_offsets,
+    COMMIT, LONG_MS, Who, add, add_offsets, added, batch, batched, delete_records, end, init,
+    offsets_added, produce, txn_offset, txn_offsets,
 };
 use crate::batch::StoredBatch;
 use crate::cluster::{
-    Change, ClusterInput, ClusterOutput, Lead, Leader, Member, PeerError, PeerRequestId, Placement,
-    SharedChange,
+    Change, ClusterInput, ClusterOutput, Lead, Leader, Member, PeerError, PeerRequestId,
+    PlacedTopic, Placement, SharedChange,
 };
 use crate::config::BrokerConfig;
 use crate::io::{FileError, Input, RequestId};
-use crate::meta::topic_records;
 use crate::node::testing::{Bench, Failing};
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId, TopicName,
@@ -30,7 +29,7 @@ use crate::wire::{Request, Response};
 /// member 2.
 struct Pair {
     members: Vec<Bench>,
-    leaders: BTreeMap<PartitionId, Leader>,
+    topics: Vec<PlacedTopic>,
     logs: BTreeMap<PartitionId, Vec<StoredBatch>>,
     /// Members that know only WriteTxnMarkers v1.
     of_old: Vec<i32>,
@@ -39,8 +38,6 @@ struct Pair {
     sent: Vec<(i32, i16, &'static str)>,
     /// What members gave up.
     given_up: Vec<PartitionId>,
-    /// The offset behind the last record of the metadata.
-    proposed: i64,
     /// Whether markers between members are lost.
     loses_markers: bool,
 }
@@ -59,32 +56,31 @@ impl Pair {
     }
 
     fn with(change: impl Fn(&mut BrokerConfig)) -> Self {
-        let topics = [
-            (TRANSACTIONS, TRANSACTION_STATE_TOPIC, 1),
-            (RECORDS, "t", 2),
-            (OFFSETS, CONSUMER_OFFSETS_TOPIC, 2),
-        ];
-        let records = |(id, name, _): &(PartitionId, &str, i32)| {
-            topic_records(&TopicName::from(*name), id.topic_id, 1, &[])
+        let topic = |id: PartitionId, name: &str, node: i32| PlacedTopic {
+            name: TopicName::from(name),
+            id: id.topic_id,
+            configs: Vec::new(),
+            leaders: vec![Leader { node, epoch: 1 }],
         };
-        let records: Vec<_> = topics.iter().flat_map(records).collect();
+        let topics = vec![
+            topic(TRANSACTIONS, TRANSACTION_STATE_TOPIC, 1),
+            topic(RECORDS, "t", 2),
+            topic(OFFSETS, CONSUMER_OFFSETS_TOPIC, 2),
+        ];
         let mut pair = Self {
             members: [1, 2].map(|id| Bench::member(id, &change)).into(),
-            leaders: topics.map(|(id, _, node)| (id, Leader { node, epoch: 1 })).into(),
+            topics,
             logs: BTreeMap::new(),
             of_old: Vec::new(),
             under_way: Vec::new(),
             sent: Vec::new(),
             given_up: Vec::new(),
-            proposed: i64::try_from(records.len()).unwrap(),
             loses_markers: false,
         };
         for at in [0, 1] {
-            let records = records.clone();
-            pair.news(at, ClusterInput::Metadata { offset: 0, records, proposal: None });
             pair.tell(at);
         }
-        for (id, _, node) in topics {
+        for (id, node) in [(TRANSACTIONS, 1), (RECORDS, 2), (OFFSETS, 2)] {
             pair.give(id, node);
         }
         pair
@@ -96,25 +92,21 @@ impl Pair {
     }
 
     fn tell(&mut self, at: usize) {
-        let member = |id: i32| Member {
-            id,
-            host: alloc::format!("b{id}"),
-            port: 9092,
-            listeners: String::new(),
-        };
+        let member = |id: i32| Member { id, host: alloc::format!("b{id}"), port: 9092 };
         let members = vec![member(1), member(2)];
-        let leaders = self.leaders.iter().map(|(id, leader)| (*id, *leader)).collect();
-        self.news(at, ClusterInput::Placement(Placement { members, leaders }));
+        let placement = Placement { members, topics: self.topics.clone() };
+        self.news(at, ClusterInput::Placement(Arc::new(placement)));
     }
 
     fn leader(&mut self, id: PartitionId) -> &mut Leader {
-        self.leaders.get_mut(&id).unwrap()
+        let topic = self.topics.iter_mut().find(|topic| topic.id == id.topic_id).unwrap();
+        &mut topic.leaders[0]
     }
 
     fn give(&mut self, id: PartitionId, node: i32) {
         let epoch = self.leader(id).epoch;
         let batches = self.logs.get(&id).cloned().unwrap_or_default();
-        let lead = Lead { partition: id, epoch, log_start: 0, earlier: None, batches };
+        let lead = Lead { partition: id, epoch, log_start: 0, batches };
         self.news(usize::try_from(node).unwrap() - 1, ClusterInput::Lead(lead));
     }
 
@@ -170,14 +162,6 @@ impl Pair {
             ClusterOutput::Confirm { id, changes } => {
                 let fenced = self.commit(i32::try_from(at).unwrap() + 1, changes);
                 ClusterInput::Confirmed { id, fenced }
-            }
-            ClusterOutput::Propose { id, records } => {
-                let offset = self.proposed;
-                self.proposed += i64::try_from(records.len()).unwrap();
-                let other =
-                    ClusterInput::Metadata { offset, records: records.clone(), proposal: None };
-                self.members[1 - at].input(Input::Cluster(Box::new(other)));
-                ClusterInput::Metadata { offset, records, proposal: Some(id) }
             }
             ClusterOutput::WantProducerIds => ClusterInput::ProducerIds { first: 7_000, count: 10 },
             ClusterOutput::Request { id, to, version, request } => {
@@ -290,18 +274,6 @@ fn a_member_that_does_not_know_markers_of_version_2_gets_version_1() {
 }
 
 #[test]
-fn a_topic_that_one_member_creates_is_there_for_all_of_them() {
-    let mut pair = Pair::start();
-    let Response::CreateTopics(data) = pair.ask(1, 7, create_topics("new", 1, &[])) else {
-        panic!("another answer");
-    };
-    assert_eq!(data.topics[0].error_code, 0);
-    for member in &pair.members {
-        assert!(member.node.broker.meta.topic("new").is_some());
-    }
-}
-
-#[test]
 fn a_leader_that_was_replaced_cannot_acknowledge() {
     let mut pair = Pair::start();
     let who = pair.init(1);
@@ -400,11 +372,11 @@ fn a_marker_of_a_coordinator_that_was_replaced_is_fenced_by_its_epoch() {
 #[test]
 fn news_that_are_older_than_what_is_known_change_nothing() {
     let mut pair = Pair::start();
-    let old = pair.leaders.clone();
+    let old = pair.topics.clone();
     pair.move_to(RECORDS, 1);
-    let new = core::mem::replace(&mut pair.leaders, old);
+    let new = core::mem::replace(&mut pair.topics, old);
     pair.tell(0);
-    pair.leaders = new;
+    pair.topics = new;
     let who = pair.init(1);
     assert_eq!(pair.write(1, who, 0), (0, 0));
 }

@@ -57,7 +57,6 @@ impl Broker {
                 self.say(env, || format!("gives up {partition:?} of epoch {epoch}"));
                 env.resigned(self.index, partition, epoch);
             }
-            ClusterOutput::Propose { id, .. } => env.refuse_proposal(self.index, self.life, id),
             ClusterOutput::Bucket { ticket, op } => {
                 self.say(env, || format!("> {} {} in the bucket", op.name(), op.key()));
                 env.ask_bucket(me, ticket, op);

@@ -103,6 +103,7 @@ impl Bucket {
                 topics.push(PlacedTopic {
                     name: name.clone(),
                     id: id.topic_id,
+                    configs: Vec::new(),
                     leaders: Vec::new(),
                 });
             }

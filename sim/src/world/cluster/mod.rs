@@ -2,7 +2,8 @@
 //! committed, and the network between the members.
 //!
 //! In some worlds members keep their logs in a [`bucket`], and work out themselves who leads. In the
-//! others the world says so: the store takes a change only from the newest leader of its partition. Leadership may move
+//! others the world says so, and its store takes a change only from the newest leader.
+//! Leadership may move
 //! while the old leader still believes ([`moves`]); who leads is told to each member in its own
 //! time, and to clients by the members they ask ([`routes`]). What an old leader answers is told
 //! from what a leader answers ([`answers`]), for oracles and not for clients.
@@ -15,15 +16,14 @@ mod peers;
 mod routes;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use bytes::Bytes;
 use verdict_core::batch::StoredBatch;
 use verdict_core::cluster::{
-    Change, ClusterInput, ConfirmId, Lead, Leader, Member, PeerRequestId, Placement, ProposalId,
+    Change, ClusterInput, ConfirmId, Lead, Leader, Member, PeerRequestId, PlacedTopic, Placement,
     SharedChange,
 };
 use verdict_core::io::ConnId;
-use verdict_core::meta::{IdSource, Meta, MetaConfig, topic_records};
 use verdict_core::types::{
     CONSUMER_OFFSETS_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId, TopicName, partition_for,
 };
@@ -47,15 +47,6 @@ const FIRST_PEER_CONN: u64 = 1 << 40;
 /// The kind of key of a group, and of a transactional id, as FindCoordinator numbers them.
 const GROUP: i8 = 0;
 const TRANSACTIONAL_ID: i8 = 1;
-
-/// A topic, and who leads its partitions.
-#[derive(Clone, Debug)]
-struct PlacedTopic {
-    name: TopicName,
-    id: TopicId,
-    /// The leaders of partitions `0..`.
-    leaders: Vec<Leader>,
-}
 
 /// What a partition's committed log holds.
 #[derive(Clone, Debug, Default)]
@@ -102,8 +93,6 @@ pub(super) struct Cluster {
     routes: Routes,
     answering: Answering,
     internal_partitions: (i32, i32),
-    /// What the metadata begin with.
-    founding: Vec<Bytes>,
     /// Where members keep their logs; without one the world says who leads, and keeps them.
     bucket: Option<Bucket>,
 }
@@ -113,12 +102,14 @@ const fn id_of(topic: &PlacedTopic, partition: i32) -> PartitionId {
 }
 
 /// The settings that a broker gives its internal topics.
-fn configs_of(topic: &str) -> &'static [(&'static str, &'static str)] {
-    if matches!(topic, TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC) {
-        &[("cleanup.policy", "compact"), ("segment.bytes", "104857600")]
+fn configs_of(topic: &str) -> Vec<(String, String)> {
+    let internal = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
+    let configs: &[_] = if matches!(topic, TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC) {
+        &internal
     } else {
         &[]
-    }
+    };
+    configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
 impl Cluster {
@@ -128,13 +119,14 @@ impl Cluster {
         of_old: Vec<usize>,
         parts: Part,
         internal_partitions: (i32, i32),
-        (first, transaction_version): (usize, i16),
+        first: usize,
     ) -> Self {
         let (offsets, transactions) = internal_partitions;
         let mut next = first;
         let mut topic = |number: u128, name: &str, partitions: i32| PlacedTopic {
             name: TopicName::from(name),
             id: TopicId(0x7000 + number),
+            configs: configs_of(name),
             leaders: (0..partitions)
                 .map(|_| {
                     next += 1;
@@ -165,11 +157,6 @@ impl Cluster {
             routes: Routes::default(),
             answering: Answering::new(size),
             internal_partitions,
-            founding: Meta::new(
-                MetaConfig { transaction_version, ..MetaConfig::default() },
-                IdSource::new(0x7000),
-            )
-            .plan_founding(),
             bucket: None,
         }
     }
@@ -205,48 +192,24 @@ impl Cluster {
     }
 
     fn placement(&mut self, broker: usize, now_us: u64) -> Placement {
-        let mut leaders = self.led();
-        for (id, leader) in &mut leaders {
-            let hidden = self.hidden.get(&(broker, *id)).is_some_and(|&until| until > now_us);
-            if hidden
-                && leader.node != broker as i32 + 1
-                && let Some(&old) = self.told[broker].get(id)
-            {
-                *leader = old;
+        let mut topics = self.topics.clone();
+        for topic in &mut topics {
+            for (partition, leader) in (0..).zip(&mut topic.leaders) {
+                let id = PartitionId { topic_id: topic.id, partition };
+                let hidden = self.hidden.get(&(broker, id)).is_some_and(|&until| until > now_us);
+                if hidden
+                    && leader.node != broker as i32 + 1
+                    && let Some(&old) = self.told[broker].get(&id)
+                {
+                    *leader = old;
+                }
+                self.told[broker].insert(id, *leader);
             }
-            self.told[broker].insert(*id, *leader);
         }
-        Placement { members: self.members(), leaders }
-    }
-
-    fn members(&self) -> Vec<Member> {
-        (0..self.size)
-            .map(|at| Member {
-                id: at as i32 + 1,
-                host: format!("b{at}"),
-                port: 9092 + at as i32,
-                listeners: String::new(),
-            })
-            .collect()
-    }
-
-    /// What a member needs to know before it serves, unless it finds that out itself.
-    pub(super) fn welcome(&self) -> Vec<ClusterInput> {
-        if self.bucket.is_some() {
-            return Vec::new();
-        }
-        let placement = Placement { members: self.members(), leaders: Vec::new() };
-        vec![self.metadata(), ClusterInput::Placement(placement)]
-    }
-
-    /// The metadata, as every member gets them in each life.
-    pub(super) fn metadata(&self) -> ClusterInput {
-        let records = self.topics.iter().flat_map(|topic| {
-            let partitions = topic.leaders.len() as i32;
-            topic_records(&topic.name, topic.id, partitions, configs_of(topic.name.as_str()))
-        });
-        let records = self.founding.iter().cloned().chain(records).collect();
-        ClusterInput::Metadata { offset: 0, records, proposal: None }
+        let members = (0..self.size)
+            .map(|at| Member { id: at as i32 + 1, host: format!("b{at}"), port: 9092 + at as i32 })
+            .collect();
+        Placement { members, topics }
     }
 
     /// All partitions, with their leaders.
@@ -268,7 +231,7 @@ impl Cluster {
         again: bool,
     ) -> Vec<ClusterInput> {
         self.next_tell_us[broker] = None;
-        let mut news = vec![ClusterInput::Placement(self.placement(broker, now_us))];
+        let mut news = vec![ClusterInput::Placement(Arc::new(self.placement(broker, now_us)))];
         for (partition, leader) in self.led() {
             let given = self.given[broker].get(&partition);
             let known = given.is_some_and(|&at| at >= leader.epoch) && !again;
@@ -281,7 +244,6 @@ impl Cluster {
                 partition,
                 epoch: leader.epoch,
                 log_start: log.log_start,
-                earlier: None,
                 batches: log.batches.clone(),
             }));
         }
@@ -370,20 +332,21 @@ impl Cluster {
     /// What a member of its own would be told, to lead every partition of the clients' topic.
     pub(super) fn committed(&self) -> Vec<ClusterInput> {
         let itself = Leader { node: 1, epoch: 1 };
-        let led = self.led();
-        let of_clients = led.iter().filter(|(id, _)| self.topic_of(*id) == TOPIC);
-        let (mut leaders, mut leads) = (Vec::new(), Vec::new());
-        for &(partition, _) in of_clients {
-            leaders.push((partition, itself));
-            let log = self.logs.get(&partition).cloned().unwrap_or_default();
-            let (epoch, log_start, batches) = (itself.epoch, log.log_start, log.batches);
-            let lead = Lead { partition, epoch, log_start, earlier: None, batches };
-            leads.push(ClusterInput::Lead(lead));
+        let of_clients = self.topics.iter().filter(|topic| topic.name.as_str() == TOPIC);
+        let mut topics: Vec<PlacedTopic> = of_clients.cloned().collect();
+        let mut leads = Vec::new();
+        for topic in &mut topics {
+            topic.leaders.fill(itself);
+            for (partition, leader) in (0..).zip(&topic.leaders) {
+                let partition = PartitionId { topic_id: topic.id, partition };
+                let log = self.logs.get(&partition).cloned().unwrap_or_default();
+                let (epoch, log_start, batches) = (leader.epoch, log.log_start, log.batches);
+                leads.push(ClusterInput::Lead(Lead { partition, epoch, log_start, batches }));
+            }
         }
-        let members =
-            vec![Member { id: 1, host: "shadow".to_owned(), port: 9092, listeners: String::new() }];
-        let mut inputs =
-            vec![self.metadata(), ClusterInput::Placement(Placement { members, leaders })];
+        let members = vec![Member { id: 1, host: "shadow".to_owned(), port: 9092 }];
+        let placement = Placement { members, topics };
+        let mut inputs = vec![ClusterInput::Placement(Arc::new(placement))];
         inputs.extend(leads);
         inputs
     }
@@ -427,13 +390,6 @@ impl Env {
         let at = (now_us + travel).max(*on_the_way + 1);
         *on_the_way = at;
         let input = Box::new(ClusterInput::Confirmed { id, fenced });
-        self.queue.push(at, Happening::News { broker, life, input });
-    }
-
-    /// A member wants to change the metadata: the topics are there from the start.
-    pub(super) fn refuse_proposal(&mut self, broker: usize, life: u32, id: ProposalId) {
-        let at = self.now_us + self.choices.between(Label::Latency, 50, 1_000);
-        let input = Box::new(ClusterInput::Refused(id));
         self.queue.push(at, Happening::News { broker, life, input });
     }
 

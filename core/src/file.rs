@@ -90,6 +90,8 @@ pub struct FileRun {
 pub struct Elsewhere {
     /// No record in it is below.
     pub base: Offset,
+    /// The offset behind its last batch.
+    pub end: Offset,
     /// How many bytes of it are batches.
     pub bytes: u64,
     /// Largest record timestamp in ms, -1 when there is none.

@@ -390,6 +390,14 @@ marks! {
     SourceReadAgain = "cluster.source.again",
     /// The objects of a log were compacted into one.
     BucketLogCompacted = "cluster.compaction.done",
+    /// Small objects of a log became one.
+    BucketPiecesMerged = "cluster.pieces.merged",
+    /// An earlier leader has left an object that nobody names.
+    BucketStrayFound = "cluster.stray.found",
+    /// A segment went, as all of it is in the bucket.
+    CopyDropped = "cluster.copy.dropped",
+    /// Batches are read from the bucket.
+    ReadFromElsewhere = "cluster.read.elsewhere",
     /// A change of the metadata was overtaken by another of the same.
     ProposalOutdated = "cluster.proposal.outdated",
     /// An answer waited until it was proven that its member still leads.

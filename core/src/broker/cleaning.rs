@@ -28,7 +28,8 @@ impl<L: Listener> Broker<L> {
     pub(super) fn clean_next(&mut self) {
         self.cleaning_at = None;
         self.retain_compacted();
-        if !self.store.is_cleaning() {
+        // In a bucket the objects are compacted, and the segments are only copies.
+        if !self.store.is_cleaning() && !self.is_in_bucket() {
             let best = self
                 .partitions
                 .compacted()

@@ -121,7 +121,9 @@ impl<L: Listener> Broker<L> {
     fn metadata_changed(&mut self, change: MetaChange) {
         match change {
             MetaChange::PartitionCreated { id, topic } => self.create_partition(id, topic),
-            MetaChange::TopicDeleted { id, partitions, .. } => self.topic_deleted(id, partitions),
+            MetaChange::TopicDeleted { id, name, partitions } => {
+                self.topic_deleted(id, &name, partitions)
+            }
             MetaChange::ProducerIds { first, count } => {
                 self.txn.producer_ids_allocated(first, count);
             }
@@ -180,16 +182,20 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    fn topic_deleted(&mut self, topic_id: TopicId, partitions: i32) {
+    fn topic_deleted(&mut self, topic_id: TopicId, name: &TopicName, partitions: i32) {
         let mut deleted = Vec::new();
         for partition in 0..partitions {
             let id = PartitionId { topic_id, partition };
             self.forget_placement(id);
+            // Groups have offsets of partitions that others lead, too.
+            deleted.push(TopicPartition::new(name.clone(), partition));
             if let Some(partition) = self.partitions.remove(&id) {
-                deleted.push(partition.topic().clone());
                 self.log_departed(partition);
             }
-            self.store.delete_log(id);
+            // A member hears of every topic that ever went, at each start.
+            if self.is_booted() {
+                self.store.delete_log(id);
+            }
             L::notify(self, Notice::PartitionMoved { partition: id });
         }
         self.group.partitions_deleted(self.now, &deleted);

@@ -51,6 +51,11 @@ pub enum BucketOp {
 }
 
 impl BucketOp {
+    /// Asks whether an object is there, without its bytes.
+    pub(crate) const fn look_for(key: String) -> Self {
+        Self::Read { key, position: 0, length: 1 }
+    }
+
     /// The object or the folder.
     #[must_use]
     pub fn key(&self) -> &str {
@@ -90,6 +95,13 @@ pub enum BucketOutcome {
     Bytes(Bytes),
     /// Names, ascending.
     Keys(Vec<String>),
+}
+
+impl BucketOutcome {
+    /// What was read, if anything was.
+    pub(crate) fn into_bytes(self) -> Option<Bytes> {
+        if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
+    }
 }
 
 /// The bucket did not say what became of an operation: it may be done, or be done later.

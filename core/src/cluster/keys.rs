@@ -1,10 +1,12 @@
 //! Names of objects.
 //!
 //! ```text
-//! metadata/NUMBER                          the chain that all members write
-//! lives/LIFE/journal/NUMBER                the chain of one life of a member
-//! lives/LIFE/checkpoint/NUMBER             what the journal says below that number
-//! segments/TOPIC/PARTITION/BASE-EPOCH-NUMBER   batches of one log
+//! metadata/NUMBER                               the chain that all members write
+//! volumes/NUMBER                                a run of that chain as one object
+//! lives/LIFE/journal/NUMBER                     the chain of one life of a member
+//! lives/LIFE/checkpoint/NUMBER                  what the journal says below that number
+//! segments/TOPIC/PARTITION/BASE-EPOCH-NUMBER    batches of one log
+//! segments/TOPIC/PARTITION/known-EPOCH-NUMBER   its producers and aborted transactions
 //! ```
 //!
 //! A life begins with two digits that spread: stores share out load by the fronts of names.
@@ -14,7 +16,7 @@ use alloc::string::String;
 
 use super::Life;
 use crate::file::FilePath;
-use crate::types::{Offset, PartitionId};
+use crate::types::{Offset, PartitionId, TopicId};
 
 /// The folder of a life's objects.
 pub(super) fn life(life: Life) -> String {
@@ -45,19 +47,40 @@ pub(super) fn segment(id: PartitionId, base: Offset, epoch: i32, number: u64) ->
 /// Before the names of objects where files are named.
 const OBJECT: &str = "bucket://";
 
-/// An object as readers of files name it.
-pub(super) fn path(key: &str) -> FilePath {
-    FilePath::from(format!("{OBJECT}{key}"))
+/// An object with so many bytes of batches, as readers of files name it.
+pub(super) fn path(key: &str, bytes: u64) -> FilePath {
+    FilePath::from(format!("{OBJECT}{key}#{bytes}"))
 }
 
-/// The object that a file's name stands for.
-pub(super) fn object(path: &FilePath) -> Option<&str> {
-    path.as_str().strip_prefix(OBJECT)
+/// The object that a file's name stands for, and its bytes of batches.
+pub(super) fn object(path: &FilePath) -> Option<(&str, u64)> {
+    let (key, bytes) = path.as_str().strip_prefix(OBJECT)?.rsplit_once('#')?;
+    Some((key, bytes.parse().ok()?))
 }
 
-/// The folder of a log's batches.
+/// What is known of a log, by the leader of this epoch.
+pub(super) fn known(id: PartitionId, epoch: i32, number: u64) -> String {
+    format!("{}/known-{epoch}-{number}", log(id))
+}
+
+/// The epoch of the leader that wrote an object of a log.
+pub(super) fn epoch_of(key: &str) -> Option<i32> {
+    key.rsplit('-').nth(1)?.parse().ok()
+}
+
+/// The folder of a log's objects.
 pub(super) fn log(id: PartitionId) -> String {
-    format!("segments/{:032x}/{}", id.topic_id.0, id.partition)
+    format!("{}/{}", topic(id.topic_id), id.partition)
+}
+
+/// The folder of a topic's logs.
+pub(super) fn topic(id: TopicId) -> String {
+    format!("segments/{:032x}", id.0)
+}
+
+/// A volume of the metadata.
+pub(super) fn volume(number: u64) -> String {
+    format!("volumes/{number:020}")
 }
 
 /// A name that nobody else uses, to try the bucket with.
@@ -75,6 +98,11 @@ pub(super) struct Found {
 }
 
 impl Found {
+    /// Whether the life went on behind a number: a seal there is on deleted ground, and none.
+    pub(super) fn has_passed(&self, number: u64) -> bool {
+        self.checkpoint > Some(number)
+    }
+
     /// Reads the names, ascending, of a life's folder.
     pub(super) fn read(of: Life, keys: &[String]) -> Self {
         let folder = life(of);

@@ -15,6 +15,7 @@
 
 mod bucket;
 mod chain;
+mod errands;
 mod keys;
 mod logs;
 mod membership;
@@ -27,9 +28,10 @@ use alloc::vec::Vec;
 
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket};
 pub(crate) use self::logs::known::Known;
+pub(crate) use self::logs::rules::Rules;
 pub(crate) use self::membership::{Membership, MembershipConfig, Said};
 pub use self::metadata::observer::Observer;
-pub(crate) use self::told::{Earlier, ProposalId, Told};
+pub(crate) use self::told::{Earlier, ProposalId, Stored, Told};
 
 use crate::batch::StoredBatch;
 use crate::time::Timestamp;

@@ -26,6 +26,18 @@ pub(crate) struct Earlier {
     pub(crate) known: Known,
 }
 
+/// New objects of a log, in place of those that have the same offsets.
+#[derive(Clone, Debug)]
+pub(crate) struct Stored {
+    /// The partition, and the epoch of its leadership.
+    pub(crate) of: (PartitionId, i32),
+    pub(crate) segments: Vec<Elsewhere>,
+    /// The offset behind them.
+    pub(crate) end: Offset,
+    /// If they were compacted: of the aborted transactions whose markers were there, these are left.
+    pub(crate) aborted: Option<Vec<AbortedTxn>>,
+}
+
 /// News for the node.
 #[derive(Clone, Debug)]
 pub(crate) enum Told {
@@ -45,13 +57,8 @@ pub(crate) enum Told {
     Leaders { members: Vec<Member>, leaders: Vec<(PartitionId, Leader)> },
     /// This node leads a partition, whose first batches may stay where they are.
     Lead(Lead, Option<Earlier>),
-    /// What this node reads elsewhere of a log that it leads was compacted.
-    Compacted {
-        partition: PartitionId,
-        segments: Vec<Elsewhere>,
-        end: Offset,
-        aborted: Vec<AbortedTxn>,
-    },
+    /// Logs that it leads have new objects.
+    Stored(Vec<Stored>),
     /// Somebody else may lead these from now on; who does is not known yet.
     Lose(Vec<PartitionId>),
 }

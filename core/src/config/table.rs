@@ -307,6 +307,8 @@ properties! {
     verdict_bucket_linger_ms: u64 = 5, "5", "verdict.bucket.linger.ms", [0, 1000];
     /// How often a member looks for topics and settings that others have changed, in ms.
     verdict_bucket_poll_ms: u64 = 250, "250", "verdict.bucket.poll.ms", [1, 60000];
+    /// Bytes of records that a member keeps in its data directory; older ones are read from the bucket.
+    verdict_bucket_cache_bytes: u64 = 4294967296, "4294967296", "verdict.bucket.cache.bytes", [0, MAX];
     /// The finalized level of the feature transaction.version.
     transaction_version: i16 = 2, "2", "verdict.feature.transaction.version", [0, 2];
 }

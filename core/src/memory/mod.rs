@@ -7,10 +7,12 @@
 
 use crate::config::BrokerConfig;
 
+mod bucket;
 mod files;
 pub mod fuzz;
 mod machine;
 
+pub use self::bucket::Bucket;
 pub use self::files::Files;
 pub use self::machine::{Machine, Meter, Outcome};
 

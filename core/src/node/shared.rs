@@ -7,7 +7,9 @@
 use alloc::collections::VecDeque;
 
 use crate::api::Broker;
-use crate::cluster::{ClusterInput, ClusterOutput, Contact, Membership, MembershipConfig, Said};
+use crate::cluster::{
+    ClusterInput, ClusterOutput, Contact, Membership, MembershipConfig, Rules, Said,
+};
 use crate::io::{FileError, FileOp, FileOutcome, Input, Output, Ticket};
 use crate::mark;
 use crate::time::{Now, Timestamp};
@@ -39,14 +41,22 @@ impl Shared {
             lease_ms: config.verdict_lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,
             poll_ms: config.verdict_bucket_poll_ms,
-            checkpoint_bytes: config.verdict_journal_bytes,
-            compaction: (config.log_cleaner_enable
-                && config.log_cleaner_min_compaction_lag_ms == 0)
-                .then(|| {
-                    let map_bytes = usize::try_from(config.log_cleaner_dedupe_buffer_size);
-                    (config.log_cleaner_delete_retention_ms, map_bytes.unwrap_or(usize::MAX))
-                }),
-            producer_id_expiration_ms: config.producer_id_expiration_ms.into(),
+            upkeep_ms: config
+                .log_cleaner_backoff_ms
+                .unsigned_abs()
+                .clamp(config.verdict_lease_ms / 6, config.verdict_lease_ms * 10),
+            rules: Rules {
+                checkpoint_bytes: config.verdict_journal_bytes,
+                map_bytes_max: usize::try_from(config.log_cleaner_dedupe_buffer_size)
+                    .ok()
+                    .filter(|_| config.log_cleaner_enable),
+                segment_bytes_max: match config.segment_bytes_max {
+                    0 => u64::MAX,
+                    bytes => bytes.into(),
+                },
+                producer_id_expiration_ms: config.producer_id_expiration_ms.into(),
+                now_ms: 0,
+            },
             entropy: config.entropy,
             founding: broker.meta.plan_founding(),
         };
@@ -103,7 +113,7 @@ impl Shared {
             if let Some(output) = self.release(now.at) {
                 return Some(output);
             }
-            match self.membership.poll(now) {
+            match self.membership.poll(now, &broker.partitions) {
                 Some(Said::Op(ticket, op)) => {
                     return Some(Output::Cluster(ClusterOutput::Bucket { ticket, op }));
                 }

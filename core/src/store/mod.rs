@@ -9,6 +9,7 @@
 //! | `checkpoint` | segments made durable, so that the journal can go round |
 //! | `reading` | batches for whoever asks |
 //! | `cleaning` | compaction |
+//! | `copies` | segments that go because a bucket has their batches |
 //! | `start` | from files to logs |
 //! | `import` | Apache Kafka's files described as a checkpoint would |
 //! | `export` | a checkpoint's logs as Apache Kafka has them |
@@ -35,6 +36,7 @@
 mod checkpoint;
 mod cleaning;
 mod config;
+mod copies;
 mod events;
 pub mod export;
 mod files;

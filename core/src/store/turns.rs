@@ -113,7 +113,9 @@ impl Store {
     /// Bytes of a log's segments (DescribeLogDirs).
     #[must_use]
     pub fn log_bytes(&self, id: PartitionId) -> u64 {
-        self.logs.by_id.get(&id).map_or(0, |log| log.segments.iter().map(|s| s.size).sum())
+        let Some(log) = self.logs.by_id.get(&id) else { return 0 };
+        let elsewhere = log.away.as_ref().map_or(0, |away| away.bytes_below(log.segments[0].base));
+        elsewhere + log.segments.iter().map(|segment| segment.size).sum::<u64>()
     }
 
     /// Adds an entry to a log's transaction index. To be called when the marker is persisted,
@@ -180,7 +182,7 @@ impl Store {
             Entry::LogStart { id, offset } => {
                 let Some(log) = self.logs.by_id.get_mut(&id) else { return };
                 let below = log.move_start(offset);
-                for segment in below.into_iter().filter(|segment| segment.elsewhere.is_none()) {
+                for segment in below {
                     self.removals.queue.extend(Removal::segment(&log.folder.name, segment.base));
                 }
                 let waits = log.segments.get(1).is_some_and(|second| second.base <= log.log_start);

@@ -17,7 +17,7 @@ use crate::messages::Notice;
 use crate::meters::Meters;
 
 /// Creations under way at once, and as many of all others.
-const AT_ONCE: usize = 16;
+const AT_ONCE: usize = 64;
 /// Rest between two lines of the log about a bucket in trouble.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
 

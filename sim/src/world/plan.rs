@@ -156,6 +156,8 @@ impl Brokers {
         set("verdict.bucket.poll.ms", "50".to_owned());
         let linger_ms = [5, 0, 50][choices.below(Label::Bucket, 3) as usize];
         set("verdict.bucket.linger.ms", linger_ms.to_string());
+        let cache_bytes = [1 << 30, 0, 2_000][choices.below(Label::Bucket, 3) as usize];
+        set("verdict.bucket.cache.bytes", cache_bytes.to_string());
         let of_old = self.of_old.into_iter().filter(|at| *at < count).collect();
         Self { count, of_old, first_leader: 0, asked: true, bucket: true }
     }

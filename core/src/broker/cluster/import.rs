@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::state::{Import, ImportStep as Step};
 use crate::broker::{AfterTurn, Broker, Listener, Timer};
-use crate::cluster::{Earlier, Lead, Leader};
+use crate::cluster::{Earlier, Lead, Leader, Stored};
 use crate::mark;
 use crate::partition::Partition;
 use crate::store::{RecoveredLog, TurnId, summary_of};
@@ -16,6 +16,12 @@ use crate::types::{PartitionId, TopicPartition};
 
 /// How long after a failure the import of a log is tried again, in ms.
 const IMPORT_RETRY_MS: u64 = 100;
+/// Logs that are written at once.
+const WRITING_MAX: usize = 256;
+/// Logs that have to wait on, of which so many are looked at with one input.
+const BLOCKED_MAX: usize = 16;
+/// More than a log's creation, or a batch's entry, takes in the journal.
+const ENTRY_BYTES: u64 = 320;
 
 impl<L: Listener> Broker<L> {
     /// This node is to lead a partition.
@@ -36,18 +42,11 @@ impl<L: Listener> Broker<L> {
         cluster.leaders.insert(id, Leader { node, epoch });
         self.lose(id);
         let after = self.newest_turn();
-        let import = Import { lead, earlier, step: Step::Clearing, after };
+        let import = Import { lead, earlier, stored: Vec::new(), step: Step::Clearing, after };
         if let Some(cluster) = &mut self.cluster {
             cluster.imports.insert(id, import);
+            cluster.to_import.push_back(id);
         }
-    }
-
-    fn is_importing(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|own| {
-            own.imports
-                .values()
-                .any(|import| matches!(import.step, Step::Creating | Step::Writing(_)))
-        })
     }
 
     fn newest_turn(&self) -> Option<TurnId> {
@@ -55,28 +54,49 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Whether an import may go on with this input.
-    pub(in crate::broker) fn imports_wait(&self) -> bool {
+    pub(crate) fn imports_wait(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| !cluster.imports.is_empty()) && self.is_booted()
     }
 
     /// Goes on with every import that can.
     pub(in crate::broker) fn advance_imports(&mut self) {
-        let Some(cluster) = &self.cluster else { return };
-        let ids: Vec<PartitionId> = cluster.imports.keys().copied().collect();
-        for id in ids {
-            if self.import_step(id) == Some(Step::Clearing) {
-                self.clear_and_begin(id);
+        let room = self.store.max_turn_bytes() / 4;
+        let Some(cluster) = self.cluster.as_mut().filter(|own| !own.to_import.is_empty()) else {
+            return;
+        };
+        cluster.importing.retain(|(id, _)| cluster.imports.get(id).is_some_and(Import::is_writing));
+        let mut blocked = Vec::new();
+        while let Some(cluster) = &mut self.cluster
+            && blocked.len() < BLOCKED_MAX
+            && cluster.importing.len() < WRITING_MAX
+            && let Some(id) = cluster.to_import.pop_front()
+        {
+            let import = cluster.imports.get(&id).filter(|import| import.step == Step::Clearing);
+            let Some(import) = import else { continue };
+            let sizes = import.lead.batches.iter().map(|batch| batch.size() as u64 + ENTRY_BYTES);
+            let bytes = ENTRY_BYTES + sizes.sum::<u64>();
+            // Large ones go alone: on a small journal two would fail each other's turns for ever.
+            let used: u64 = cluster.importing.iter().map(|(_, bytes)| bytes).sum();
+            if used > 0 && used + bytes > room {
+                cluster.to_import.push_front(id);
+                break;
+            }
+            self.clear_and_begin(id);
+            let cluster = self.cluster.get_or_insert_default();
+            match cluster.imports.get(&id) {
+                Some(import) if import.is_writing() => cluster.importing.push((id, bytes)),
+                _ => blocked.push(id),
             }
         }
-    }
-
-    fn import_step(&self, id: PartitionId) -> Option<Step> {
-        Some(self.cluster.as_ref()?.imports.get(&id)?.step)
+        self.cluster.get_or_insert_default().to_import.extend(blocked);
     }
 
     fn set_import_step(&mut self, id: PartitionId, step: Step) {
         if let Some(import) = self.cluster.as_mut().and_then(|own| own.imports.get_mut(&id)) {
             import.step = step;
+        }
+        if let Some(cluster) = self.cluster.as_mut().filter(|_| step == Step::Clearing) {
+            cluster.to_import.push_back(id);
         }
     }
 
@@ -96,11 +116,7 @@ impl<L: Listener> Broker<L> {
             self.when_persisted(AfterTurn::Import { partition: id, epoch });
             return self.set_import_step(id, Step::Deleting);
         }
-        // One after the other: on a small journal two would fail each other's turns for ever.
-        if self.is_importing()
-            || !self.store.make_room(id, &topic)
-            || !self.store.is_free(id, &topic)
-        {
+        if !self.store.make_room(id, &topic) || !self.store.is_free(id, &topic) {
             return;
         }
         let segment_bytes = self.log_config(&topic.topic).segment_bytes;
@@ -121,7 +137,8 @@ impl<L: Listener> Broker<L> {
         let import = self.cluster.as_ref().and_then(|own| own.imports.get(&id));
         if let Some(earlier) = import.and_then(|import| import.earlier.clone()) {
             let Earlier { segments, end, holes_end, .. } = earlier;
-            self.store.begin_elsewhere(id, segments, end, holes_end);
+            self.store.begin_at(id, end);
+            self.store.is_elsewhere(id, &segments, end, holes_end);
         }
         self.import_from(id, 0);
     }
@@ -191,14 +208,14 @@ impl<L: Listener> Broker<L> {
         let after = self.newest_turn();
         let import = self.cluster.as_mut().and_then(|own| own.imports.get_mut(&id));
         if let Some(import) = import.filter(|import| import.step == Step::Failed) {
-            import.step = Step::Clearing;
             import.after = after;
+            self.set_import_step(id, Step::Clearing);
         }
     }
 
     fn import_done(&mut self, id: PartitionId) {
         let Some(topic) = self.topic_partition(id) else { return };
-        let Some(Import { lead, earlier, .. }) =
+        let Some(Import { lead, earlier, stored, .. }) =
             self.cluster.as_mut().and_then(|own| own.imports.remove(&id))
         else {
             return;
@@ -225,6 +242,22 @@ impl<L: Listener> Broker<L> {
         }
         mark!(LogImported);
         self.open(partition, lead.epoch);
-        self.set_segment_limits(id);
+        stored.into_iter().for_each(|stored| self.stored(stored));
+    }
+
+    /// A log that is led here, or is about to be, has new objects.
+    pub(super) fn stored(&mut self, stored: Stored) {
+        let (id, epoch) = stored.of;
+        let import = self.cluster.as_mut().and_then(|own| own.imports.get_mut(&id));
+        if let Some(import) = import.filter(|import| import.lead.epoch == epoch) {
+            return import.stored.push(stored);
+        }
+        let partition = self.partitions.get_mut(&id).filter(|log| log.leader_epoch() == epoch);
+        let Some(partition) = partition else { return };
+        let Stored { segments, end, aborted, .. } = stored;
+        self.store.is_elsewhere(id, &segments, end, if aborted.is_some() { end } else { 0 });
+        if let Some(left) = aborted {
+            partition.cleaned(end, left);
+        }
     }
 }

@@ -76,11 +76,9 @@ impl<L: Listener> Broker<L> {
             Told::Refused(proposal) => self.proposal_refused(proposal),
             Told::Leaders { members, leaders } => self.led_by(members, leaders),
             Told::Lead(lead, earlier) => self.lead(lead, earlier),
-            Told::Compacted { partition, segments, end, aborted } => {
-                self.store.compacted_elsewhere(partition, segments, end);
-                if let Some(partition) = self.partitions.get_mut(&partition) {
-                    partition.cleaned(end, aborted);
-                }
+            Told::Stored(all) => {
+                all.into_iter().for_each(|stored| self.stored(stored));
+                self.store.keep_within(self.config.verdict_bucket_cache_bytes);
             }
             Told::Lose(ids) => ids.into_iter().for_each(|id| self.forget_leader(id)),
         }

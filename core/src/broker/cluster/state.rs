@@ -8,7 +8,7 @@ use kacrab_protocol::KafkaString;
 use super::metadata::Proposal;
 use crate::broker::after_turn::AfterTurn;
 use crate::cluster::{
-    ConfirmId, Earlier, Lead, Leader, Member, NodeId, PeerRequestId, SharedChange,
+    ConfirmId, Earlier, Lead, Leader, Member, NodeId, PeerRequestId, SharedChange, Stored,
 };
 use crate::store::TurnId;
 use crate::txn::{MarkerToken, VerifyId};
@@ -24,6 +24,10 @@ pub(in crate::broker) struct Cluster {
     /// The newest leader known of each partition.
     pub(super) leaders: BTreeMap<PartitionId, Leader>,
     pub(super) imports: BTreeMap<PartitionId, Import>,
+    /// Imports that wait for their turn, and those that write, with their bytes. Both may name some
+    /// that are over.
+    pub(super) to_import: VecDeque<PartitionId>,
+    pub(super) importing: Vec<(PartitionId, u64)>,
     /// Changes of the open turn.
     pub(super) open_changes: Vec<SharedChange>,
     /// Changes of closed turns that are not persisted here yet, oldest first.
@@ -81,10 +85,18 @@ pub(super) struct Unconfirmed {
 pub(super) struct Import {
     pub(super) lead: Lead,
     pub(super) earlier: Option<Earlier>,
+    /// What went to the bucket meanwhile.
+    pub(super) stored: Vec<Stored>,
     pub(super) step: ImportStep,
     /// Turns up to this one may hold what an earlier import wrote: until they are decided nobody
     /// knows what this node's disk has of the partition, and its first batch could be there twice.
     pub(super) after: Option<TurnId>,
+}
+
+impl Import {
+    pub(super) const fn is_writing(&self) -> bool {
+        matches!(self.step, ImportStep::Creating | ImportStep::Writing(_))
+    }
 }
 
 /// How far an import is.

@@ -18,6 +18,8 @@ use crate::types::PartitionId;
 
 /// Objects on their way at once.
 const FLYING_MAX: usize = 4;
+/// Objects that are not committed at most: so many may lie behind a seal.
+pub(crate) const UNCOMMITTED_MAX: usize = 16;
 /// A larger object waits for nothing.
 const OBJECT_BYTES: usize = 1 << 20;
 
@@ -181,7 +183,7 @@ impl Journal {
     /// When the next object begins its way.
     fn begins_at(&self, beat_ms: u64) -> Option<Timestamp> {
         let landing = self.flying.values().filter(|flight| !flight.landed).count();
-        if landing >= FLYING_MAX {
+        if landing >= FLYING_MAX || self.flying.len() >= UNCOMMITTED_MAX {
             return None;
         }
         Some(if self.open.turns.is_empty() {

@@ -24,10 +24,16 @@ pub(crate) enum Kind {
     Seal = 2,
     /// Entries of the metadata.
     Metadata = 3,
-    /// What a journal says below some number.
-    Checkpoint = 4,
+    /// A checkpoint of format 1.
+    FirstCheckpoint = 4,
     /// Something to try the bucket with.
     Probe = 5,
+    /// What a journal says below some number.
+    Checkpoint = 6,
+    /// What is known of a log.
+    Known = 7,
+    /// A run of the metadata's objects.
+    Volume = 8,
 }
 
 /// Who wrote an object.
@@ -36,7 +42,7 @@ pub(crate) struct Stamp {
     pub(crate) kind: Kind,
     /// The life that wrote it; 0 for a member that has not joined yet.
     pub(crate) writer: Life,
-    /// No other object has it.
+    /// No other object of a chain has it.
     pub(crate) nonce: u128,
 }
 
@@ -80,13 +86,21 @@ pub(crate) fn unpack(bytes: &Bytes) -> Result<(Stamp, Bytes), ObjectFault> {
         1 => Kind::Journal,
         2 => Kind::Seal,
         3 => Kind::Metadata,
-        4 => Kind::Checkpoint,
+        4 => Kind::FirstCheckpoint,
         5 => Kind::Probe,
+        6 => Kind::Checkpoint,
+        7 => Kind::Known,
+        8 => Kind::Volume,
         _ => return Err(ObjectFault::Unknown),
     };
     let writer = Life(reader.i64()?.cast_unsigned());
     let stamp = Stamp { kind, writer, nonce: reader.uuid()? };
     Ok((stamp, bytes.slice(HEAD_BYTES..bytes.len() - CRC_BYTES)))
+}
+
+/// Whether an object is a seal.
+pub(crate) fn is_seal(bytes: &Bytes) -> bool {
+    unpack(bytes).is_ok_and(|(stamp, _)| stamp.kind == Kind::Seal)
 }
 
 #[cfg(test)]

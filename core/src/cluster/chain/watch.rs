@@ -8,11 +8,9 @@
 
 use alloc::vec::Vec;
 
-use bytes::Bytes;
-
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::creation::{Creation, Next};
-use crate::cluster::chain::object::{self, Kind};
+use crate::cluster::chain::object::{Kind, is_seal};
 use crate::cluster::keys::{self, Found};
 use crate::cluster::{Life, Pause};
 use crate::mark;
@@ -139,7 +137,7 @@ impl Watch {
             (Step::Peeking, _) => self.seal((writer, nonce)),
             (Step::Judging, BucketOutcome::Keys(names)) => {
                 let found = Found::read(self.life, &names);
-                if found.checkpoint.is_none_or(|checkpoint| checkpoint <= self.end) {
+                if !found.has_passed(self.end) {
                     self.step = Step::Over;
                     return Some(self.end);
                 }
@@ -176,48 +174,18 @@ impl Watch {
     }
 }
 
-fn is_seal(bytes: &Bytes) -> bool {
-    object::unpack(bytes).is_ok_and(|(stamp, _)| stamp.kind == Kind::Seal)
-}
-
 #[cfg(test)]
 mod tests {
-    use alloc::collections::BTreeMap;
     use alloc::string::String;
 
     use super::*;
-    use crate::batch::join;
+    use crate::memory::Bucket;
 
     const LIFE: Life = Life(5);
     const LEASE_MS: u64 = 3_000;
 
-    #[derive(Default)]
-    struct Bucket(BTreeMap<String, Bytes>);
-
-    impl Bucket {
-        fn write(&mut self, key: String) {
-            self.0.insert(key, Bytes::from_static(b"a member's"));
-        }
-
-        fn answer(&mut self, op: BucketOp) -> BucketResult {
-            Ok(match op {
-                BucketOp::Create { key, .. } if self.0.contains_key(&key) => BucketOutcome::Exists,
-                BucketOp::Create { key, data } => {
-                    self.0.insert(key, join(&data));
-                    BucketOutcome::Done
-                }
-                BucketOp::Get { key } => match self.0.get(&key) {
-                    Some(bytes) => BucketOutcome::Bytes(bytes.clone()),
-                    None => BucketOutcome::Absent,
-                },
-                BucketOp::Read { .. } => unreachable!("a watcher reads no logs"),
-                BucketOp::List { .. } => BucketOutcome::Keys(self.0.keys().cloned().collect()),
-                BucketOp::Delete { key } => {
-                    self.0.remove(&key);
-                    BucketOutcome::Done
-                }
-            })
-        }
+    fn write(bucket: &mut Bucket, key: String) {
+        bucket.objects.insert(key, "a member's".into());
     }
 
     /// Watches for so many ms; where it was sealed.
@@ -231,7 +199,7 @@ mod tests {
             happens(ms, bucket);
             let now = Timestamp(ms * 1_000);
             while let Some(op) = watch.op(now) {
-                let result = bucket.answer(op);
+                let result = Ok(bucket.perform(op));
                 if let Some(end) = watch.answered(now, (Life(1), ms.into()), result) {
                     return Some((ms, end));
                 }
@@ -246,48 +214,48 @@ mod tests {
         let sealed = watch(&mut watched, (0, 20_000), &mut bucket, |ms, bucket| {
             if ms % 1_000 == 0 && ms < 9_000 {
                 for number in 0..10 {
-                    bucket.write(keys::journal(LIFE, ms / 100 + number));
+                    write(bucket, keys::journal(LIFE, ms / 100 + number));
                 }
             }
         });
         let (ms, end) = sealed.expect("it is sealed");
         assert_eq!(end, 90);
         assert!((8_000 + LEASE_MS..8_000 + LEASE_MS + 1_500).contains(&ms), "{ms}");
-        assert!(bucket.0.contains_key(&keys::journal(LIFE, 90)), "the seal stays");
+        assert!(bucket.objects.contains_key(&keys::journal(LIFE, 90)), "the seal stays");
     }
 
     #[test]
     fn a_seal_on_deleted_ground_is_none() {
         let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
-        bucket.write(keys::journal(LIFE, 0));
+        write(&mut bucket, keys::journal(LIFE, 0));
         assert_eq!(watch(&mut watched, (0, 3_299), &mut bucket, |_, _| {}), None);
         // While the watcher looks for the last time, all it knows of is covered and deleted.
         let now = Timestamp(3_300_000);
         let look = watched.op(now).unwrap();
-        let result = bucket.answer(look);
+        let result = Ok(bucket.perform(look));
         assert_eq!(watched.answered(now, (Life(1), 1), result), None);
-        bucket.0.clear();
-        bucket.write(keys::checkpoint(LIFE, 9));
-        bucket.write(keys::journal(LIFE, 9));
+        bucket.objects.clear();
+        write(&mut bucket, keys::checkpoint(LIFE, 9));
+        write(&mut bucket, keys::journal(LIFE, 9));
         assert_eq!(watch(&mut watched, (3_300, 5_000), &mut bucket, |_, _| {}), None);
-        assert_eq!(bucket.0.len(), 2, "what it wrote is gone again");
+        assert_eq!(bucket.objects.len(), 2, "what it wrote is gone again");
     }
 
     #[test]
     fn a_life_has_one_seal_also_when_its_writer_did_not_live_to_say_so() {
         let (mut bucket, mut first) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
-        bucket.write(keys::journal(LIFE, 0));
+        write(&mut bucket, keys::journal(LIFE, 0));
         let sealed = watch(&mut first, (0, 9_000), &mut bucket, |_, _| {});
         assert_eq!(sealed.map(|(_, end)| end), Some(1));
         let mut second = Watch::new(LIFE, LEASE_MS);
         let again = watch(&mut second, (9_000, 20_000), &mut bucket, |_, _| {});
-        assert_eq!((again.map(|(_, end)| end), bucket.0.len()), (Some(1), 2));
+        assert_eq!((again.map(|(_, end)| end), bucket.objects.len()), (Some(1), 2));
     }
 
     #[test]
     fn a_process_that_is_gone_is_sealed_at_once() {
         let (mut bucket, mut watched) = (Bucket::default(), Watch::of_the_dead(LIFE));
-        bucket.write(keys::journal(LIFE, 0));
+        write(&mut bucket, keys::journal(LIFE, 0));
         assert_eq!(watch(&mut watched, (0, 1), &mut bucket, |_, _| {}), Some((0, 1)));
     }
 }

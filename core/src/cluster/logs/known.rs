@@ -1,7 +1,5 @@
 //! What has to be known of batches that nobody reads again: their producers, the transactions that
 //! were aborted in them, and the epochs of their leaders.
-//!
-//! It is written behind the batches of each object, as of its end.
 
 use alloc::vec::Vec;
 
@@ -80,6 +78,11 @@ impl Known {
         Partition::recover(id, log.topic.clone(), config, epoch, &log, now_ms)
     }
 
+    /// About what it takes when it is written.
+    pub(crate) const fn bytes(&self) -> u64 {
+        (self.producers.len() + 32 * self.aborted.len() + 12 * self.leader_epochs.len()) as u64
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         put_compact_length(&mut out, self.producers.len());
@@ -99,10 +102,10 @@ impl Known {
         out.freeze()
     }
 
-    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, RecordFault> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let length = reader.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?;
-        let producers = bytes.slice_ref(reader.take(length as usize)?);
+        let producers = Bytes::copy_from_slice(reader.take(length as usize)?);
         let aborted = reader.compact_array(|reader| {
             Ok(AbortedTxn {
                 producer_id: reader.i64()?,

@@ -2,9 +2,12 @@
 //! they are found and read there.
 
 pub(super) mod checkpoint;
-pub(super) mod compaction;
+pub(super) mod described;
 pub(super) mod image;
 pub(super) mod known;
+pub(super) mod piece;
 pub(super) mod reads;
+pub(super) mod rewrite;
+pub(super) mod rules;
 pub(super) mod source;
 pub(super) mod takeover;

@@ -1,72 +1,190 @@
-//! Reads of objects that stand for segment files.
+//! Reads of pieces, for consumers and for coordinators that load.
 //!
-//! A bucket that is silent is asked again: a consumer may wait, and must not be told that records are
-//! damaged.
+//! A piece is read in blocks, which stay in memory for a while: readers ask for less than a request is
+//! worth, and for the same again. The blocks behind a read are asked for before anybody wants them.
 
-use alloc::string::String;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 
-use crate::cluster::Pause;
-use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::time::Timestamp;
+use crate::batch::join;
+use crate::cluster::{BucketOp, BucketOutcome};
 
-/// A read of a part of an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Read {
-    /// What whoever asks calls it.
-    pub(crate) ticket: u64,
-    pub(crate) key: String,
-    pub(crate) position: u64,
-    pub(crate) length: u32,
+/// Blocks in memory or on their way, but for those that somebody waits for.
+const BLOCKS_MAX: usize = 64;
+/// Blocks that are read ahead of one reader.
+const AHEAD_BLOCKS: u64 = 8;
+/// Of all readers: more would push each other out before they are read.
+const AHEAD_BLOCKS_MAX: usize = BLOCKS_MAX / 2;
+
+/// An object's name, and which of its blocks.
+pub(crate) type BlockId = (Arc<str>, u64);
+
+#[derive(Clone, Debug)]
+struct Block {
+    bytes: Option<Bytes>,
+    /// The reads that wait for it.
+    waiting: Vec<u64>,
+    /// Which read came near it last, counted.
+    used: u64,
+    /// Nobody has wanted it yet.
+    is_ahead: bool,
 }
 
-/// Reads that are to be begun, or begun again.
+/// A read that waits.
+#[derive(Clone, Debug)]
+struct Read {
+    range: Range<u64>,
+    parts: BTreeMap<u64, Bytes>,
+    blocks: u64,
+}
+
+/// All reads, and their blocks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reads {
-    waiting: Vec<Read>,
-    again_at: Timestamp,
-    pause: Pause,
+    block_bytes: u64,
+    blocks: BTreeMap<BlockId, Block>,
+    reads: BTreeMap<u64, Read>,
+    count: u64,
+    ops: VecDeque<(BlockId, BucketOp)>,
+    ended: VecDeque<(u64, Option<Bytes>)>,
 }
 
 impl Reads {
-    pub(crate) fn begin(&mut self, read: Read) {
-        self.waiting.push(read);
+    /// Reads that keep so many bytes in memory.
+    pub(crate) fn new(bytes: u64) -> Self {
+        Self { block_bytes: (bytes / BLOCKS_MAX as u64).clamp(1, 8 << 20), ..Self::default() }
+    }
+
+    /// Begins a read of an object of so many bytes; `ticket` is what whoever asks calls it.
+    pub(crate) fn begin(&mut self, ticket: u64, (key, bytes): (&str, u64), range: Range<u64>) {
+        let range = range.start..range.end.min(bytes);
+        if range.is_empty() {
+            return self.ended.push_back((ticket, Some(Bytes::new())));
+        }
+        self.count += 1;
+        let key: Arc<str> = key.into();
+        let (first, end) = (range.start / self.block_bytes, range.end.div_ceil(self.block_bytes));
+        self.reads.insert(ticket, Read { range, parts: BTreeMap::new(), blocks: end - first });
+        for index in first..end {
+            let block = self.want((key.clone(), index), bytes);
+            block.is_ahead = false;
+            match block.bytes.clone() {
+                Some(bytes) => self.give(ticket, index, &bytes),
+                None => block.waiting.push(ticket),
+            }
+        }
+        let ahead = self.blocks.values().filter(|block| block.is_ahead).count();
+        let until = bytes.div_ceil(self.block_bytes).min(end + AHEAD_BLOCKS);
+        for index in (end..until).take(AHEAD_BLOCKS_MAX.saturating_sub(ahead)) {
+            self.want((key.clone(), index), bytes);
+        }
+        self.make_room();
+    }
+
+    fn want(&mut self, id: BlockId, object_bytes: u64) -> &mut Block {
+        let block = self.blocks.entry(id).or_insert_with_key(|id| {
+            let position = id.1 * self.block_bytes;
+            let length = self.block_bytes.min(object_bytes - position);
+            let length = u32::try_from(length).expect("a block has a few MiB");
+            let op = BucketOp::Read { key: (*id.0).into(), position, length };
+            self.ops.push_back((id.clone(), op));
+            Block { bytes: None, waiting: Vec::new(), used: 0, is_ahead: true }
+        });
+        block.used = self.count;
+        block
+    }
+
+    /// Gives a read its part of a block.
+    fn give(&mut self, ticket: u64, index: u64, bytes: &Bytes) {
+        let Some(read) = self.reads.get_mut(&ticket) else { return };
+        let [from, to] = [read.range.start, read.range.end].map(|position| {
+            let inside = position.saturating_sub(index * self.block_bytes);
+            usize::try_from(inside).unwrap_or(usize::MAX).min(bytes.len())
+        });
+        read.parts.insert(index, bytes.slice(from..to));
+        if read.parts.len() as u64 == read.blocks {
+            let parts: Vec<Bytes> = core::mem::take(&mut read.parts).into_values().collect();
+            self.reads.remove(&ticket);
+            self.ended.push_back((ticket, Some(join(&parts))));
+        }
+    }
+
+    fn make_room(&mut self) {
+        while self.blocks.len() > BLOCKS_MAX {
+            let here = self.blocks.iter().filter(|(_, block)| block.bytes.is_some());
+            let Some((id, _)) = here.min_by_key(|(_, block)| block.used) else { return };
+            self.blocks.remove(&id.clone());
+        }
     }
 
     /// The next operation.
-    pub(crate) fn op(&mut self, now: Timestamp) -> Option<(Read, BucketOp)> {
-        if self.again_at > now {
-            return None;
+    pub(crate) fn op(&mut self) -> Option<(BlockId, BucketOp)> {
+        self.ops.pop_front()
+    }
+
+    /// Takes the end of one.
+    pub(crate) fn answered(&mut self, id: &BlockId, outcome: BucketOutcome) {
+        let Some(block) = self.blocks.get_mut(id) else { return };
+        let waiting = core::mem::take(&mut block.waiting);
+        if let BucketOutcome::Bytes(bytes) = outcome {
+            block.bytes = Some(bytes.clone());
+            waiting.into_iter().for_each(|ticket| self.give(ticket, id.1, &bytes));
+            return self.make_room();
         }
-        let read = self.waiting.pop()?;
-        let Read { key, position, length, .. } = read.clone();
-        Some((read, BucketOp::Read { key, position, length }))
+        self.blocks.remove(id);
+        let failed = waiting.into_iter().filter(|ticket| self.reads.remove(ticket).is_some());
+        self.ended.extend(failed.map(|ticket| (ticket, None)));
     }
 
-    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        (!self.waiting.is_empty()).then_some(self.again_at)
+    /// A read that has ended: what it brought, or `None` of an object that is gone.
+    pub(crate) fn take(&mut self) -> Option<(u64, Option<Bytes>)> {
+        self.ended.pop_front()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::memory::Bucket;
+
+    const BYTES: u64 = 2_005;
+
+    /// Reads ranges of one object; how many requests that took, and for how many reads it waited.
+    fn read_all(ranges: impl IntoIterator<Item = Range<u64>>) -> (usize, usize) {
+        let object: Bytes = (0..BYTES).map(|at| u8::try_from(at % 251).unwrap()).collect();
+        let (mut bucket, mut reads) = (Bucket::default(), Reads::new(640));
+        bucket.objects.insert("a".into(), object.clone());
+        let (mut requests, mut waits) = (0, 0);
+        for range in ranges {
+            reads.begin(7, ("a", BYTES), range.clone());
+            waits += usize::from(reads.ended.is_empty());
+            while let Some((id, op)) = reads.op() {
+                requests += 1;
+                reads.answered(&id, bucket.perform(op));
+            }
+            let [from, to] =
+                [range.start, range.end].map(|at| usize::try_from(at.min(BYTES)).unwrap());
+            assert_eq!(reads.take(), Some((7, Some(object.slice(from..to)))));
+            assert!(reads.blocks.len() <= BLOCKS_MAX);
+        }
+        (requests, waits)
     }
 
-    /// Takes the answer to one; what was read, if it has ended, and `None` of an object that is gone.
-    pub(crate) fn answered(
-        &mut self,
-        now: Timestamp,
-        read: Read,
-        result: BucketResult,
-    ) -> Option<(u64, Option<Bytes>)> {
-        match result {
-            Ok(BucketOutcome::Bytes(bytes)) => {
-                self.pause = Pause::default();
-                Some((read.ticket, Some(bytes)))
-            }
-            Ok(_) => Some((read.ticket, None)),
-            Err(_) => {
-                self.waiting.push(read);
-                self.again_at = self.pause.next(now);
-                None
-            }
+    #[test]
+    fn who_reads_on_waits_once_and_each_block_is_asked_for_once() {
+        assert_eq!(read_all((0..BYTES).step_by(7).map(|at| at..at + 12)), (201, 1));
+    }
+
+    proptest! {
+        #[test]
+        fn any_read_gets_its_bytes(ranges in prop::collection::vec((0..2_100_u64, 0..900_u64), 0..20)) {
+            read_all(ranges.into_iter().map(|(from, length)| from..from + length));
         }
     }
 }

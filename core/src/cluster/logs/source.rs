@@ -1,37 +1,38 @@
 //! Reading what a life has written: its newest checkpoint, then the journal behind it.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use super::described;
+use super::image::{Image, Led, Logs};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::object::{self, Kind, ObjectFault};
 use crate::cluster::keys::{self, Found};
-use crate::cluster::logs::image::{self, Image, Logs};
-use crate::cluster::{Change, Life, Pause};
+use crate::cluster::{BucketOp, BucketOutcome, Change, Life, Pause};
 use crate::mark;
 use crate::time::Timestamp;
-use crate::types::PartitionId;
 
 /// Numbers that are read at once.
-const FLYING_MAX: usize = 8;
+const FLYING_MAX: u64 = 32;
+/// People are told each time that it was begun so often.
+const ROUNDS_TO_WARN: u32 = 16;
 
 /// What is read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum What {
     Names,
-    Checkpoint,
+    Checkpoint(u64),
     Number(u64),
+    /// The names once more, after a seal was met: it may be a watcher's on deleted ground.
+    Ground,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    Listing,
-    /// The checkpoint is read.
-    Checkpoint(u64),
-    /// The journal is read, from `next` on.
+    Ask(What),
+    Wait,
     Journal,
 }
 
@@ -42,36 +43,33 @@ pub(crate) struct Source {
     /// Nobody needs numbers from here on.
     until: u64,
     step: Step,
-    is_waiting: bool,
+    /// The number whose turn it is, and the first that was not asked for.
     next: u64,
-    flying: BTreeSet<u64>,
-    /// Numbers that came before their turn.
-    early: BTreeMap<u64, Bytes>,
+    asked: u64,
+    /// Numbers that came before their turn; `None` is one that is not there.
+    early: BTreeMap<u64, Option<Bytes>>,
     images: Logs,
-    changes: BTreeMap<(PartitionId, i32), Vec<Change>>,
+    /// Of each log that is wanted.
+    changes: BTreeMap<Led, Vec<Change>>,
     again_at: Timestamp,
     pause: Pause,
-    /// Somebody sealed it at `next`: what is behind that was never committed.
-    is_sealed: bool,
     /// How often it was begun: answers to older questions are of no use.
     round: u32,
 }
 
 impl Source {
-    pub(crate) fn new(life: Life, until: u64) -> Self {
+    pub(crate) fn new(life: Life) -> Self {
         Self {
             life,
-            until,
-            step: Step::Listing,
-            is_waiting: false,
+            until: 0,
+            step: Step::Ask(What::Names),
             next: 0,
-            flying: BTreeSet::new(),
+            asked: 0,
             early: BTreeMap::new(),
             images: Logs::new(),
             changes: BTreeMap::new(),
             again_at: Timestamp::default(),
             pause: Pause::default(),
-            is_sealed: false,
             round: 0,
         }
     }
@@ -80,164 +78,172 @@ impl Source {
         self.round
     }
 
-    /// Numbers up to `until` are needed, too.
-    pub(crate) fn extend(&mut self, until: u64) {
-        self.until = self.until.max(until);
+    /// A log is needed, of which nothing is said from `end` on.
+    pub(crate) fn want(&mut self, of: Led, end: u64) {
+        self.changes.insert(of, Vec::new());
+        self.until = self.until.max(end);
     }
 
     /// Whether all of it was read.
     pub(crate) fn is_read(&self) -> bool {
-        self.step == Step::Journal && (self.is_sealed || self.next >= self.until)
+        self.step == Step::Journal && self.next >= self.until
     }
 
     /// Begins from the front: what was to be read is gone, so there is a newer checkpoint.
     pub(crate) fn begin_again(&mut self, now: Timestamp) {
         mark!(SourceReadAgain);
-        let again_at = self.pause.next(now);
-        let (round, pause) = (self.round + 1, self.pause);
-        *self = Self { round, pause, again_at, ..Self::new(self.life, self.until) };
+        let (again_at, round) = (self.pause.next(now), self.round + 1);
+        if round.is_multiple_of(ROUNDS_TO_WARN) {
+            let folder = keys::life(self.life);
+            tracing::warn!(%folder, "partitions are not led: an object that they need is missing");
+        }
+        let changes = self.changes.keys().map(|of| (*of, Vec::new())).collect();
+        let Self { life, until, pause, .. } = *self;
+        *self = Self { until, changes, again_at, pause, round, ..Self::new(life) };
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        (!self.is_read() && !self.is_waiting && self.flying.is_empty()).then_some(self.again_at)
+        matches!(self.step, Step::Ask(_)).then_some(self.again_at)
     }
 
     /// The next operation.
     pub(crate) fn op(&mut self, now: Timestamp) -> Option<(What, BucketOp)> {
-        if self.again_at > now || self.is_read() {
-            return None;
-        }
-        match self.step {
-            Step::Journal => {
-                let begun = self.flying.last().map_or(self.next, |last| last + 1);
-                let begun = self.early.keys().next_back().map_or(begun, |last| begun.max(last + 1));
-                if begun >= self.until || self.flying.len() + self.early.len() >= FLYING_MAX {
-                    return None;
-                }
-                self.flying.insert(begun);
-                let key = keys::journal(self.life, begun);
-                Some((What::Number(begun), BucketOp::Get { key }))
+        let what = match self.step {
+            Step::Ask(what) if self.again_at <= now => {
+                self.step = Step::Wait;
+                what
             }
-            _ if core::mem::replace(&mut self.is_waiting, true) => None,
-            Step::Listing => Some((What::Names, BucketOp::List { folder: keys::life(self.life) })),
-            Step::Checkpoint(number) => {
-                let key = keys::checkpoint(self.life, number);
-                Some((What::Checkpoint, BucketOp::Get { key }))
+            Step::Journal if self.asked < self.until.min(self.next.saturating_add(FLYING_MAX)) => {
+                self.asked += 1;
+                What::Number(self.asked - 1)
             }
-        }
+            _ => return None,
+        };
+        let op = match what {
+            What::Names | What::Ground => BucketOp::List { folder: keys::life(self.life) },
+            What::Checkpoint(number) => BucketOp::Get { key: keys::checkpoint(self.life, number) },
+            What::Number(number) => BucketOp::Get { key: keys::journal(self.life, number) },
+        };
+        Some((what, op))
     }
 
-    /// Takes the answer to an operation.
+    /// Takes the end of an operation.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         what: What,
-        result: BucketResult,
+        outcome: BucketOutcome,
     ) -> Result<(), ObjectFault> {
-        self.is_waiting = false;
-        match (what, result) {
-            (What::Names, Ok(BucketOutcome::Keys(names))) => {
-                let found = Found::read(self.life, &names);
-                self.step = found.checkpoint.map_or(Step::Journal, Step::Checkpoint);
+        match (what, outcome) {
+            (What::Names, BucketOutcome::Keys(names)) => {
+                let checkpoint = Found::read(self.life, &names).checkpoint;
+                self.step = checkpoint.map_or(Step::Journal, |it| Step::Ask(What::Checkpoint(it)));
             }
-            (What::Checkpoint, Ok(BucketOutcome::Bytes(bytes))) => {
-                let (_, content) = object::unpack(&bytes)?;
-                self.images = image::decode(&content)?;
-                if let Step::Checkpoint(number) = self.step {
-                    self.next = number;
+            // What is behind a seal was on its way, and never committed.
+            (What::Ground, BucketOutcome::Keys(names))
+                if !Found::read(self.life, &names).has_passed(self.next) =>
+            {
+                (self.step, self.until) = (Step::Journal, self.next);
+            }
+            (What::Checkpoint(number), BucketOutcome::Bytes(bytes)) => {
+                let (stamp, content) = object::unpack(&bytes)?;
+                self.images = described::decode(stamp.kind, &content)?;
+                (self.step, self.next, self.asked) = (Step::Journal, number, number);
+            }
+            (What::Number(number), outcome) => {
+                self.early.insert(number, outcome.into_bytes());
+                while let Some(bytes) = self.early.remove(&self.next) {
+                    match bytes {
+                        Some(bytes) => self.take(&bytes)?,
+                        None => self.begin_again(now),
+                    }
                 }
-                self.step = Step::Journal;
             }
-            (What::Number(number), Ok(BucketOutcome::Bytes(bytes))) => {
-                self.flying.remove(&number);
-                self.early.insert(number, bytes);
-                while !self.is_sealed
-                    && let Some(bytes) = self.early.remove(&self.next)
-                {
-                    self.take(&bytes)?;
-                    self.next += u64::from(!self.is_sealed);
-                }
-            }
-            (_, Ok(_)) => self.begin_again(now),
-            // The same again: what was read so far still holds.
-            (What::Number(_), Err(_)) => {
-                self.flying.clear();
-                self.early.clear();
-                self.round += 1;
-                self.again_at = self.pause.next(now);
-            }
-            (_, Err(_)) => self.again_at = self.pause.next(now),
+            _ => self.begin_again(now),
         }
         Ok(())
     }
 
     fn take(&mut self, bytes: &Bytes) -> Result<(), ObjectFault> {
         let (stamp, content) = object::unpack(bytes)?;
-        self.is_sealed = stamp.kind == Kind::Seal;
-        for change in changes::decode(&content)? {
-            self.changes.entry((change.partition, change.epoch)).or_default().push(change.what);
+        if stamp.kind == Kind::Seal {
+            self.step = Step::Ask(What::Ground);
+            return Ok(());
         }
+        for change in changes::decode(&content)? {
+            if let Some(changes) = self.changes.get_mut(&(change.partition, change.epoch)) {
+                changes.push(change.what);
+            }
+        }
+        self.next += 1;
         Ok(())
     }
 
     /// What its checkpoint says of a log.
-    pub(crate) fn image(&self, of: (PartitionId, i32)) -> Option<&Image> {
+    pub(crate) fn image(&self, of: Led) -> Option<&Image> {
         self.images.get(&of)
     }
 
     /// What its journal says of a log behind that.
-    pub(crate) fn changes(&self, of: (PartitionId, i32)) -> &[Change] {
+    pub(crate) fn changes(&self, of: Led) -> &[Change] {
         self.changes.get(&of).map_or(&[], Vec::as_slice)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use Kind::{Journal, Seal};
+
     use super::*;
     use crate::batch::join;
     use crate::cluster::SharedChange;
     use crate::cluster::chain::changes::tests::batch;
     use crate::cluster::chain::object::{Stamp, pack};
-    use crate::types::TopicId;
+    use crate::memory::Bucket;
+    use crate::types::{PartitionId, TopicId};
 
-    const LOG: (PartitionId, i32) = (PartitionId { topic_id: TopicId(1), partition: 0 }, 3);
+    const LIFE: Life = Life(1);
+    const LOG: Led = (PartitionId { topic_id: TopicId(1), partition: 0 }, 3);
 
-    fn object(kind: Kind, number: i64) -> Bytes {
+    fn object(kind: Kind, number: u64) -> Bytes {
         let (partition, epoch) = LOG;
-        let change = SharedChange { partition, epoch, what: Change::Append(batch(number, b"x")) };
-        let content = if kind == Kind::Seal { Vec::new() } else { changes::encode([&change]) };
-        join(&pack(Stamp { kind, writer: Life(1), nonce: 1 }, content))
+        let what = Change::Append(batch(number.cast_signed(), b"x"));
+        let change = (kind == Journal).then_some(SharedChange { partition, epoch, what });
+        join(&pack(Stamp { kind, writer: LIFE, nonce: 1 }, changes::encode(&change)))
     }
 
-    /// Reads a journal; the numbers that count.
-    fn read(journal: &[Kind]) -> usize {
-        let mut source = Source::new(Life(1), journal.len() as u64);
-        while !source.is_read() {
-            let mut asked = Vec::new();
-            while let Some((what, _)) = source.op(Timestamp(0)) {
-                asked.push(what);
-            }
-            // The last answer comes first.
-            for what in asked.into_iter().rev() {
-                let outcome = match what {
-                    What::Names => BucketOutcome::Keys(Vec::new()),
-                    What::Checkpoint => panic!("there is none"),
-                    What::Number(number) => {
-                        let at = usize::try_from(number).unwrap();
-                        BucketOutcome::Bytes(object(journal[at], number.cast_signed()))
-                    }
-                };
-                source.answered(Timestamp(0), what, Ok(outcome)).unwrap();
-            }
+    /// Reads a journal, which gets a checkpoint after it was listed; the numbers that count.
+    fn read(journal: &[Kind], checkpoint: Option<u64>) -> Vec<i64> {
+        let (mut bucket, mut source) = (Bucket::default(), Source::new(LIFE));
+        for (number, kind) in (0..).zip(journal) {
+            bucket.objects.insert(keys::journal(LIFE, number), object(*kind, number));
         }
-        source.changes(LOG).len()
+        source.want(LOG, journal.len() as u64);
+        while !source.is_read() {
+            let asked: Vec<_> = core::iter::from_fn(|| source.op(Timestamp(1 << 40))).collect();
+            // The last answer comes first.
+            for (what, op) in asked.into_iter().rev() {
+                source.answered(Timestamp(0), what, bucket.perform(op)).unwrap();
+            }
+            let written = |at| (keys::checkpoint(LIFE, at), object(Kind::Checkpoint, at));
+            bucket.objects.extend(checkpoint.map(written));
+        }
+        let offset = |change: &Change| match change {
+            Change::Append(batch) => batch.base_offset(),
+            Change::LogStart(offset) => *offset,
+        };
+        source.changes(LOG).iter().map(offset).collect()
     }
 
     #[test]
     fn a_journal_is_read_in_order_and_ends_at_its_seal() {
-        use Kind::{Journal, Seal};
-        assert_eq!(read(&[Journal; 20]), 20);
-        assert_eq!(read(&[Journal, Journal, Seal]), 2);
-        assert_eq!(read(&[Journal, Seal, Journal, Journal]), 1, "what is behind was on its way");
+        assert!(read(&[Journal; 70], None).into_iter().eq(0..70));
+        assert_eq!(read(&[Journal, Journal, Seal], None), [0, 1]);
+        assert_eq!(read(&[Journal, Seal, Journal], None), [0], "what is behind was on its way");
+    }
+
+    #[test]
+    fn a_seal_on_deleted_ground_does_not_end_a_journal() {
+        assert_eq!(read(&[Journal, Seal, Journal, Journal], Some(2)), [2, 3]);
     }
 }

@@ -1,102 +1,76 @@
 //! Beginning to lead: reads the ends of logs out of the journals of who led them before. What is in
-//! objects of its own stays there, however much it is.
+//! pieces stays there, however much it is.
+//!
+//! Partitions that were given together are one takeover. It shares nothing with an earlier one: a
+//! checkpoint that was read before they were given up may name objects that are gone by now.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::cluster::chain::object::ObjectFault;
-use crate::cluster::logs::image::Image;
-use crate::cluster::logs::source::{Source, What};
+use super::image::{Apart, Image, Led};
+use super::known::Known;
+use super::source::{Source, What};
+use crate::cluster::chain::object::{self, ObjectFault};
 use crate::cluster::metadata::state::Stretch;
-use crate::cluster::{Known, Life, Pause};
+use crate::cluster::{BucketOp, BucketOutcome, Life};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
 /// Logs that are asked about at once.
-const FLYING_MAX: usize = 8;
+const FLYING_MAX: usize = 32;
 
-/// What an operation is for. Answers to rounds that are over are of no use.
+/// What an operation is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
+    /// Of a round of reading a life.
     Source(Life, u32, What),
     /// What is known of a log's pieces.
-    Known(PartitionId, u32),
-}
-
-/// A partition that is to be led.
-#[derive(Clone, Debug)]
-struct Wanted {
-    epoch: i32,
-    before: Vec<Stretch>,
-    /// The log, as soon as the journals are read.
-    image: Option<Image>,
-    step: Step,
-    round: u32,
-    again_at: Timestamp,
-    pause: Pause,
-}
-
-/// How far it is known what the log's pieces hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Unasked,
-    Asked,
-    Known,
-}
-
-/// A log that was read.
-#[derive(Clone, Debug)]
-pub(crate) struct Taken {
-    pub(crate) id: PartitionId,
-    pub(crate) epoch: i32,
-    pub(crate) image: Image,
+    Known(Led),
 }
 
 /// Partitions on their way here.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Takeovers {
-    wanted: BTreeMap<PartitionId, Wanted>,
+pub(crate) struct Takeover {
+    /// Those that wait for the journals.
+    wanted: BTreeMap<Led, Vec<Stretch>>,
     sources: BTreeMap<Life, Source>,
-    flying: usize,
+    /// Those whose journals were read.
+    read: BTreeMap<Led, (Vec<Stretch>, Image)>,
+    /// Those of which what is known is on its way.
+    asked: BTreeMap<Led, (Vec<Stretch>, Image)>,
+    whole: Vec<(Led, Image)>,
 }
 
-impl Takeovers {
-    pub(crate) fn is_idle(&self) -> bool {
+impl Takeover {
+    /// These are to be led; each has its log in these journals, oldest first.
+    pub(crate) fn new(wanted: BTreeMap<Led, Vec<Stretch>>) -> Self {
+        let mut sources = BTreeMap::new();
+        for ((id, _), before) in &wanted {
+            for Stretch { life, epoch, end } in before {
+                let source = sources.entry(*life).or_insert_with(|| Source::new(*life));
+                source.want((*id, *epoch), *end);
+            }
+        }
+        Self { wanted, sources, ..Self::default() }
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
         self.wanted.is_empty()
+            && self.read.is_empty()
+            && self.asked.is_empty()
+            && self.whole.is_empty()
     }
 
-    /// A partition is to be led at an epoch.
-    pub(crate) fn begin(&mut self, id: PartitionId, epoch: i32, before: Vec<Stretch>) {
-        for stretch in &before {
-            self.sources
-                .entry(stretch.life)
-                .or_insert_with(|| Source::new(stretch.life, stretch.end))
-                .extend(stretch.end);
-        }
-        let wanted = Wanted {
-            epoch,
-            before,
-            image: None,
-            step: Step::Unasked,
-            round: self.wanted.get(&id).map_or(0, |wanted| wanted.round + 1),
-            again_at: Timestamp::default(),
-            pause: Pause::default(),
-        };
-        self.wanted.insert(id, wanted);
-    }
-
-    /// Somebody else leads it, or it is gone.
-    pub(crate) fn forget(&mut self, id: PartitionId) {
-        if self.wanted.remove(&id).is_some() {
-            self.tidy();
-        }
-    }
-
-    fn tidy(&mut self) {
-        let wanted = self.wanted.values().flat_map(|wanted| &wanted.before);
-        let lives: BTreeSet<Life> = wanted.map(|stretch| stretch.life).collect();
-        self.sources.retain(|life, _| lives.contains(life));
+    /// Goes on with those alone that are still to be led here.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(Led) -> bool) {
+        self.wanted.retain(|of, _| keeps(*of));
+        self.read.retain(|of, _| keeps(*of));
+        self.asked.retain(|of, _| keeps(*of));
+        self.whole.retain(|(of, _)| keeps(*of));
+        // A life that nobody needs is swept away, and would never be read to its end.
+        let later = self.read.values().chain(self.asked.values()).map(|(before, _)| before);
+        let needed = self.wanted.values().chain(later).flatten();
+        self.sources.retain(|life, _| needed.clone().any(|stretch| stretch.life == *life));
     }
 
     /// The next operation.
@@ -106,91 +80,58 @@ impl Takeovers {
                 return Some((Part::Source(*life, source.round(), what), op));
             }
         }
-        if self.flying >= FLYING_MAX {
-            return None;
+        if self.sources.values().all(Source::is_read) {
+            for (of, before) in core::mem::take(&mut self.wanted) {
+                let image = assemble(of.0, &before, &self.sources);
+                self.read.insert(of, (before, image));
+            }
         }
-        let due = |wanted: &Wanted| wanted.again_at <= now && wanted.step == Step::Unasked;
-        for (id, wanted) in self.wanted.iter_mut().filter(|(_, wanted)| due(wanted)) {
-            let last = wanted.image.as_ref().and_then(|image| image.pieces.last());
-            let Some(last) = last else { continue };
-            let (key, position, length) = (last.key(*id), last.bytes, last.known_bytes);
-            self.flying += 1;
-            wanted.step = Step::Asked;
-            return Some((
-                Part::Known(*id, wanted.round),
-                BucketOp::Read { key, position, length },
-            ));
+        while self.asked.len() < FLYING_MAX {
+            let (of, (before, image)) = self.read.pop_first()?;
+            if let Some(Apart { key, position, length }) = image.front.apart.clone() {
+                self.asked.insert(of, (before, image));
+                return Some((Part::Known(of), BucketOp::Read { key, position, length }));
+            }
+            self.whole.push((of, image));
         }
         None
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        let sources = self.sources.values().filter_map(Source::next_timeout);
-        let unasked = |wanted: &&Wanted| wanted.image.is_some() && wanted.step == Step::Unasked;
-        let wanted = self.wanted.values().filter(unasked).map(|wanted| wanted.again_at);
-        sources.chain(wanted.filter(|_| self.flying < FLYING_MAX)).min()
+        self.sources.values().filter_map(Source::next_timeout).min()
     }
 
-    /// Takes the answer to an operation.
+    /// Takes the end of an operation.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
         part: Part,
-        result: BucketResult,
+        outcome: BucketOutcome,
     ) -> Result<(), ObjectFault> {
-        match part {
+        let of = match part {
             Part::Source(life, round, what) => {
-                let source = self.sources.get_mut(&life);
-                match source.filter(|source| source.round() == round) {
-                    Some(source) => source.answered(now, what, result),
-                    None => Ok(()),
-                }
+                let source = self.sources.get_mut(&life).filter(|source| source.round() == round);
+                return source.map_or(Ok(()), |source| source.answered(now, what, outcome));
             }
-            Part::Known(id, round) => {
-                self.flying -= 1;
-                let wanted = self.wanted.get_mut(&id).filter(|wanted| wanted.round == round);
-                let Some(wanted) = wanted else { return Ok(()) };
-                let Some(image) = &mut wanted.image else { return Ok(()) };
-                match result {
-                    Ok(BucketOutcome::Bytes(bytes)) => {
-                        image.known = Known::decode(&bytes)?;
-                        wanted.step = Step::Known;
-                    }
-                    Err(_) => {
-                        wanted.step = Step::Unasked;
-                        wanted.again_at = wanted.pause.next(now);
-                    }
-                    // Whoever deleted it has written a newer checkpoint before.
-                    Ok(_) => {
-                        (wanted.image, wanted.step) = (None, Step::Unasked);
-                        wanted.round += 1;
-                        for stretch in &wanted.before {
-                            if let Some(source) = self.sources.get_mut(&stretch.life) {
-                                source.begin_again(now);
-                            }
-                        }
-                    }
-                }
-                Ok(())
-            }
+            Part::Known(of) => of,
+        };
+        let Some((before, mut image)) = self.asked.remove(&of) else { return Ok(()) };
+        if let BucketOutcome::Bytes(bytes) = outcome {
+            // In format 1 it stands bare behind a piece, and would go with that.
+            let is_bare = image.front.apart.take_if(|apart| apart.position > 0).is_some();
+            let content = if is_bare { bytes } else { object::unpack(&bytes)?.1 };
+            image.front.known = Known::decode(&content)?;
+            self.whole.push((of, image));
+        } else {
+            self.wanted.insert(of, before);
+            self.sources.values_mut().for_each(|source| source.begin_again(now));
         }
+        Ok(())
     }
 
-    /// Takes out a log of which all is known.
-    pub(crate) fn take(&mut self) -> Option<Taken> {
-        for (id, wanted) in &mut self.wanted {
-            let is_read = |life| self.sources.get(&life).is_some_and(Source::is_read);
-            if wanted.image.is_none() && wanted.before.iter().all(|it| is_read(it.life)) {
-                let image = assemble(*id, &wanted.before, &self.sources);
-                wanted.step = if image.pieces.is_empty() { Step::Known } else { Step::Unasked };
-                wanted.image = Some(image);
-            }
-        }
-        let (id, _) = self.wanted.iter().find(|(_, wanted)| wanted.step == Step::Known)?;
-        let id = *id;
-        let Wanted { epoch, image, .. } = self.wanted.remove(&id)?;
-        self.tidy();
-        Some(Taken { id, epoch, image: image? })
+    /// Takes out the logs of which all is known.
+    pub(crate) fn take(&mut self) -> Vec<(Led, Image)> {
+        core::mem::take(&mut self.whole)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use super::ops::Purpose;
+use super::purpose::{Errand, Purpose};
 use super::{Membership, Said};
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::creation::{Creation, Next};
@@ -180,13 +180,13 @@ impl Membership {
             self.metadata.wish(Entry::End { life, end });
         }
         self.logs.clear();
-        self.checkpoints = Default::default();
-        self.takeovers = Default::default();
+        self.upkeep = Default::default();
+        self.errands.forget(Errand::is_of_a_life);
+        self.takeovers.clear();
         self.watches.clear();
-        self.compaction = None;
+        self.rewriting = Default::default();
         self.leaving = None;
         self.later.clear();
-        (self.grown_bytes, self.is_rootless) = (0, false);
         if !self.phase.is_leaving() {
             self.is_replaced = self.state.members().contains_key(&self.config.member.id)
                 && !self.state.lives(life);

@@ -14,10 +14,12 @@
 
 mod ahead;
 mod begin;
-mod compacting;
 mod news;
 mod ops;
+mod purpose;
+mod rewriting;
 mod sweeping;
+mod upkeep;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -27,20 +29,23 @@ use bytes::Bytes;
 
 use self::ahead::Ahead;
 use self::begin::Phase;
-use self::ops::Purpose;
+use self::purpose::{Errand, Purpose};
+use self::rewriting::Rewriting;
 use self::sweeping::Sweep;
+use self::upkeep::{Open, Upkeep};
 use crate::clean::Job;
 use crate::cluster::bucket::{BucketOp, BucketTicket};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::journal::{Journal, Turn};
 use crate::cluster::chain::watch::Watch;
-use crate::cluster::logs::checkpoint::Checkpoints;
-use crate::cluster::logs::compaction::Compaction;
-use crate::cluster::logs::image::{self, Logs};
+use crate::cluster::errands::Errands;
+use crate::cluster::logs::image::{Led, Logs};
 use crate::cluster::logs::reads::Reads;
-use crate::cluster::logs::takeover::Takeovers;
+use crate::cluster::logs::rules::Rules;
+use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::Entry;
 use crate::cluster::metadata::state::State;
+use crate::cluster::metadata::volume::Volume;
 use crate::cluster::metadata::writer::Metadata;
 use crate::cluster::{
     ClusterInput, ClusterOutput, ConfirmId, Contact, Life, NodeId, Pause, SharedChange, Told,
@@ -65,13 +70,9 @@ pub(crate) struct MembershipConfig {
     pub(crate) linger_ms: u64,
     /// How often is looked for news of the metadata.
     pub(crate) poll_ms: u64,
-    /// A checkpoint is written when the journal has grown by so much.
-    pub(crate) checkpoint_bytes: u64,
-    /// How long compaction keeps tombstones, in ms, and how many bytes its keys may take; `None` where
-    /// nothing is compacted.
-    pub(crate) compaction: Option<(i64, usize)>,
-    /// How long idle producers are remembered.
-    pub(crate) producer_id_expiration_ms: i64,
+    /// How often its logs are looked at for what is to be compacted or deleted.
+    pub(crate) upkeep_ms: u64,
+    pub(crate) rules: Rules,
     /// 128 bits that differ in each life.
     pub(crate) entropy: u128,
     /// The records that a new cluster begins with.
@@ -114,26 +115,15 @@ pub(crate) struct Membership {
     contacts: Vec<Contact>,
     metadata: Metadata,
     ahead: Ahead,
+    volume: Volume,
     /// Of the life that goes on, if there is one.
     journal: Option<Journal>,
     logs: Logs,
-    /// Bytes that the journal has grown by since the last checkpoint began.
-    grown_bytes: u64,
-    /// Whether somebody else's journal is needed for what this life leads.
-    is_rootless: bool,
-    checkpoints: Checkpoints,
-    takeovers: Takeovers,
+    upkeep: Upkeep,
+    rewriting: Rewriting,
+    takeovers: BTreeMap<u64, Takeover>,
     reads: Reads,
-    sweep: Option<Sweep>,
-    /// Whether some life may be of no use any more.
-    may_sweep: bool,
-    compaction: Option<Compaction>,
-    /// The number of its last piece of work.
-    last_job: u64,
-    /// Whether some log may have enough to compact.
-    may_compact: bool,
-    /// The wall clock, as of the last input.
-    wall_ms: i64,
+    sweep: Sweep,
     watches: BTreeMap<Life, Watch>,
     leaving: Option<Leaving>,
     /// What is to be handed over after that.
@@ -148,7 +138,9 @@ pub(crate) struct Membership {
     /// Another process joined as the same node.
     is_replaced: bool,
     purposes: BTreeMap<BucketTicket, Purpose>,
-    next_ticket: u64,
+    errands: Errands<Errand>,
+    /// The last number that an operation, a job or a takeover was given.
+    last_number: u64,
     said: VecDeque<Said>,
 }
 
@@ -164,17 +156,12 @@ impl Membership {
             ahead: Ahead::default(),
             journal: None,
             logs: Logs::new(),
-            grown_bytes: 0,
-            is_rootless: false,
-            checkpoints: Checkpoints::default(),
-            takeovers: Takeovers::default(),
-            reads: Reads::default(),
-            sweep: None,
-            may_sweep: false,
-            compaction: None,
-            last_job: 0,
-            may_compact: false,
-            wall_ms: 0,
+            volume: Volume::default(),
+            upkeep: Upkeep::default(),
+            rewriting: Rewriting::default(),
+            takeovers: BTreeMap::new(),
+            reads: Reads::new(config.rules.checkpoint_bytes),
+            sweep: Sweep::default(),
             watches: BTreeMap::new(),
             leaving: None,
             later: BTreeMap::new(),
@@ -184,17 +171,18 @@ impl Membership {
             pause: Pause::default(),
             is_replaced: false,
             purposes: BTreeMap::new(),
-            next_ticket: 1,
+            errands: Errands::new(),
+            last_number: 0,
             said: VecDeque::new(),
             config,
         }
     }
 
     /// What follows from the last input.
-    pub(crate) fn poll(&mut self, Now { at: now, wall_ms }: Now) -> Option<Said> {
-        self.wall_ms = wall_ms;
+    pub(crate) fn poll(&mut self, Now { at: now, wall_ms }: Now, open: &Open) -> Option<Said> {
+        self.config.rules.now_ms = wall_ms;
         if self.said.is_empty() {
-            self.go_on(now);
+            self.go_on(now, open);
         }
         self.said.pop_front()
     }
@@ -245,7 +233,7 @@ impl Membership {
     fn confirm(&mut self, now: Timestamp, id: ConfirmId, mut changes: Vec<SharedChange>) {
         let (mut fenced, mut changed) = (BTreeSet::new(), BTreeSet::new());
         changes.retain(|change| {
-            let leads = self.leads(change.partition, change.epoch);
+            let leads = self.leads((change.partition, change.epoch));
             let of = if leads { &mut changed } else { &mut fenced };
             of.insert(change.partition);
             leads
@@ -256,8 +244,10 @@ impl Membership {
             return self.confirmed([turn]);
         };
         for change in &changes {
-            image::note(&mut self.logs, change);
-            self.grown_bytes += changes::size_of(change) as u64;
+            if let Some(image) = self.logs.get_mut(&(change.partition, change.epoch)) {
+                image.change(&change.what);
+            }
+            self.upkeep.grown_bytes += changes::size_of(change) as u64;
         }
         journal.add(now, turn, changes);
     }
@@ -270,7 +260,7 @@ impl Membership {
     }
 
     /// Whether this life may say something of a partition at an epoch.
-    fn leads(&self, id: PartitionId, epoch: i32) -> bool {
+    fn leads(&self, (id, epoch): Led) -> bool {
         let is_leaving = self.leaving.as_ref().is_some_and(|leaving| leaving.to.contains_key(&id));
         let placed = self.state.partitions().get(&id);
         !is_leaving
@@ -313,6 +303,15 @@ impl Membership {
     /// Whether it has left, or never was there.
     pub(crate) fn has_left(&self) -> bool {
         self.phase.is_leaving() && self.journal.is_none() && self.metadata.is_idle()
+    }
+
+    fn tell_node(&mut self, told: Told) {
+        self.said.push_back(Said::News(told));
+    }
+
+    const fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
     }
 
     fn nonce(&mut self) -> u128 {

@@ -6,11 +6,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Membership, Said, WATCHED_MAX};
+use super::ahead::Reading;
+use super::{Errand, Membership, Said, WATCHED_MAX};
 use crate::cluster::chain::object::{self, Kind};
 use crate::cluster::chain::watch::Watch;
-use crate::cluster::logs::image::Image;
-use crate::cluster::logs::takeover::Taken;
+use crate::cluster::logs::image::{Image, Led};
+use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::{self, Entry};
 use crate::cluster::metadata::state::News;
 use crate::cluster::metadata::writer::Object;
@@ -22,20 +23,38 @@ use crate::types::PartitionId;
 impl Membership {
     /// The next object of the metadata is there.
     pub(super) fn take_object(&mut self, now: Timestamp, object: Object) {
-        let (writer, entries, is_own) = match object {
-            Object::Own(writer, entries) => (writer, entries, true),
-            Object::Others(bytes) => {
-                let read = object::unpack(&bytes)
-                    .and_then(|(stamp, content)| Ok((stamp, entry::decode(&content)?)));
-                match read {
-                    Ok((stamp, entries)) if stamp.kind == Kind::Metadata => {
-                        (stamp.writer, entries, false)
-                    }
-                    Ok(_) => return self.refuse_bucket("it is of another kind"),
-                    Err(fault) => return self.refuse_bucket(&fault.to_string()),
-                }
+        match object {
+            Object::Own(writer, entries) => {
+                self.take_entries(now, writer, &entry::encode(&entries), true)
             }
+            Object::Others(bytes) => match object::unpack(&bytes) {
+                Ok((stamp, content)) if stamp.kind == Kind::Metadata => {
+                    self.take_entries(now, stamp.writer, &content, false);
+                }
+                Ok(_) => self.refuse_bucket("it is of another kind"),
+                Err(fault) => self.refuse_bucket(&fault.to_string()),
+            },
+        }
+    }
+
+    pub(super) fn take_entries(
+        &mut self,
+        now: Timestamp,
+        writer: Life,
+        content: &Bytes,
+        is_own: bool,
+    ) {
+        let entries = match entry::decode(content) {
+            _ if matches!(self.phase, super::Phase::Refused) => return,
+            Ok(entries) => entries,
+            Err(fault) => return self.refuse_bucket(&fault.to_string()),
         };
+        // Who ends a volume writes it, or whoever misses it at a start.
+        if let Some(op) = self.volume.add(self.state.next(), writer, content)
+            && (is_own || self.ahead.reading == Reading::Objects)
+        {
+            self.errands.push(Errand::Volume, op);
+        }
         if is_own && entries.iter().any(|entry| matches!(entry, Entry::Join { .. })) {
             self.asked = Some(Life(self.state.next()));
         }
@@ -46,7 +65,9 @@ impl Membership {
             Err(other) => return self.refuse_bucket(&other.to_string()),
         };
         self.tell(news, is_own);
-        self.may_sweep = true;
+        for takeover in self.takeovers.values_mut() {
+            takeover.retain(|of| self.state.is_current(of));
+        }
         // Whoever is refused looks at what there is by then.
         let refused = outdated.into_iter().map(|id| Said::News(Told::Refused(id)));
         self.said.extend(refused);
@@ -149,39 +170,57 @@ impl Membership {
         self.contacts = members.collect();
         let members = self.contacts.iter().map(Member::from).collect();
         self.said.push_back(Said::News(Told::Leaders { members, leaders: leaders.clone() }));
-        for (id, leader) in leaders {
-            self.takeovers.forget(id);
-            if leader.node != self.config.member.id {
+        let mut wanted = BTreeMap::new();
+        for (id, Leader { node, epoch }) in leaders {
+            if node != self.config.member.id || !self.state.is_current((id, epoch)) {
                 continue;
             }
-            let before = self.state.partitions().get(&id).map(|placed| placed.before.clone());
-            match before.filter(|before| !before.is_empty()) {
-                Some(before) => {
-                    self.is_rootless = true;
-                    self.takeovers.begin(id, leader.epoch, before);
-                }
-                None => {
-                    let (epoch, image) = (leader.epoch, Image::default());
-                    self.begin_to_lead(Taken { id, epoch, image });
-                }
+            let before = self.state.partitions()[&id].before.clone();
+            if before.is_empty() {
+                self.begin_to_lead((id, epoch), Image::default());
+            } else {
+                wanted.insert((id, epoch), before);
             }
+        }
+        if !wanted.is_empty() {
+            self.upkeep.is_rootless = true;
+            let number = self.next_number();
+            self.takeovers.insert(number, Takeover::new(wanted));
+        }
+    }
+
+    /// Goes on with the logs that are on their way here.
+    pub(super) fn take_over(&mut self, now: Timestamp) {
+        let mut taken = Vec::new();
+        self.takeovers.retain(|number, takeover| {
+            while let Some((part, op)) = takeover.op(now) {
+                self.errands.push(Errand::Takeover(*number, part), op);
+            }
+            taken.extend(takeover.take());
+            !takeover.is_over()
+        });
+        for (of, image) in taken {
+            // By then what its last leader had on the way has arrived.
+            self.upkeep.unlisted.push_back((now.after_ms(2 * self.config.lease_ms), of));
+            self.begin_to_lead(of, image);
         }
     }
 
     /// A log is there: from now on this life says what becomes of it.
-    pub(super) fn begin_to_lead(&mut self, taken: Taken) {
-        let Taken { id, epoch, image } = taken;
-        let (log_start, batches) = (image.log_start, image.tail.clone());
-        let earlier = (!image.pieces.is_empty()).then(|| Earlier {
-            segments: image.elsewhere(id),
-            end: image.pieces_end(),
-            holes_end: image.clean_end,
-            known: image.known.clone(),
+    fn begin_to_lead(&mut self, (id, epoch): Led, image: Image) {
+        let Image { log_start, front, tail, .. } = &image;
+        let earlier = (front.end > 0).then(|| Earlier {
+            segments: front.pieces.iter().map(|piece| piece.elsewhere(id)).collect(),
+            end: front.end,
+            holes_end: front.holes_end,
+            known: front.known.clone(),
         });
-        let read_below = image.pieces_end();
-        self.logs.insert((id, epoch), Image { read_below, ..image });
-        let lead = Lead { partition: id, epoch, log_start, batches };
-        self.said.push_back(Said::News(Told::Lead(lead, earlier)));
+        let lead = Lead { partition: id, epoch, log_start: *log_start, batches: tail.clone() };
+        self.logs.insert((id, epoch), image);
+        // What is being handed on already is not served first.
+        if self.leads((id, epoch)) {
+            self.tell_node(Told::Lead(lead, earlier));
+        }
     }
 
     /// Others are there, or not any more: each member watches those that follow it, in a ring.

@@ -12,8 +12,8 @@ use crate::cluster::{Contact, Life, NodeId};
 use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_string, put_uvarint};
 use crate::types::{PartitionId, TopicId};
 
-/// The format of everything in a bucket.
-pub(crate) const FORMAT: i16 = 1;
+/// The format of a new bucket. One that began in an older format goes on in this one.
+pub(crate) const FORMAT: i16 = 2;
 
 /// An entry. Whoever wrote the object asks for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +33,8 @@ pub(crate) enum Entry {
     Records { proposal: u64, records: Vec<Bytes> },
     /// Nobody needs what this life wrote, and but for its seal it is deleted.
     Swept { life: Life },
+    /// The objects of a topic that was deleted are gone.
+    TopicSwept { id: TopicId },
     /// The writer gets so many producer ids.
     ProducerIds { count: i64 },
 }
@@ -48,6 +50,7 @@ impl Entry {
             Self::Records { .. } => 6,
             Self::ProducerIds { .. } => 7,
             Self::Swept { .. } => 8,
+            Self::TopicSwept { .. } => 9,
         }
     }
 
@@ -84,6 +87,7 @@ impl Entry {
             }
             Self::ProducerIds { count } => out.put_i64(*count),
             Self::Swept { life } => out.put_u64(life.0),
+            Self::TopicSwept { id } => out.put_u128(id.0),
         }
     }
 
@@ -119,6 +123,7 @@ impl Entry {
             },
             7 => Self::ProducerIds { count: reader.i64()? },
             8 => Self::Swept { life: Life(u64(reader)?) },
+            9 => Self::TopicSwept { id: TopicId(reader.uuid()?) },
             kind => return Err(RecordFault::UnknownVersion(kind.cast_signed())),
         })
     }
@@ -176,6 +181,7 @@ mod tests {
             },
             Entry::ProducerIds { count: 1_000 },
             Entry::Swept { life: Life(4) },
+            Entry::TopicSwept { id: TopicId(9) },
         ];
         let bytes = encode(&entries);
         assert_eq!(decode(&bytes).as_deref(), Ok(&entries[..]));

@@ -3,4 +3,5 @@
 pub(super) mod entry;
 pub(super) mod observer;
 pub(super) mod state;
+pub(super) mod volume;
 pub(super) mod writer;

@@ -82,9 +82,8 @@ pub(crate) struct State {
     /// Lives that are over and not swept away, with the numbers of their seals.
     ended: BTreeMap<Life, u64>,
     topics: BTreeMap<TopicId, (TopicName, i32)>,
-    /// Topics with `cleanup.policy=compact`, and those that keep records from it for a while.
-    compacted: BTreeSet<TopicName>,
-    lagging: BTreeSet<TopicName>,
+    /// Topics that were deleted and not swept away.
+    removed: BTreeSet<TopicId>,
     partitions: BTreeMap<PartitionId, Placed>,
     next_producer_id: ProducerId,
 }
@@ -113,26 +112,30 @@ impl State {
         self.topics.get(&id).map(|(name, _)| name)
     }
 
-    /// Whether a topic's objects are compacted.
-    pub(crate) fn is_compacted(&self, id: TopicId) -> bool {
-        let name = self.topic(id);
-        name.is_some_and(|name| self.compacted.contains(name) && !self.lagging.contains(name))
+    pub(crate) const fn removed(&self) -> &BTreeSet<TopicId> {
+        &self.removed
     }
 
-    /// A life that is over and of which nobody needs anything, with the number of its seal.
-    pub(crate) fn unneeded(&self) -> Option<(Life, u64)> {
-        let before = self.partitions.values().flat_map(|placed| &placed.before);
-        let needed: BTreeSet<Life> = before.map(|stretch| stretch.life).collect();
-        let mut ended = self.ended.iter().filter(|(life, _)| !needed.contains(life));
-        ended.next().map(|(life, end)| (*life, *end))
+    /// Lives that are over and of which nobody needs anything, with the numbers of their seals.
+    pub(crate) fn unneeded(&self) -> BTreeMap<Life, u64> {
+        let mut lives = self.ended.clone();
+        if !lives.is_empty() {
+            for stretch in self.partitions.values().flat_map(|placed| &placed.before) {
+                lives.remove(&stretch.life);
+            }
+        }
+        lives
     }
 
-    /// Whether somebody needs what a life has written of a partition at an epoch.
-    pub(crate) fn needs(&self, life: Life, id: PartitionId, epoch: i32) -> bool {
-        let placed = self.partitions.get(&id);
-        placed.is_some_and(|placed| {
-            placed.before.iter().any(|stretch| (stretch.life, stretch.epoch) == (life, epoch))
-        })
+    /// Whether a leadership is the newest of its partition.
+    pub(crate) fn is_current(&self, (id, epoch): (PartitionId, i32)) -> bool {
+        self.partitions.get(&id).is_some_and(|it| it.leader.is_some() && it.epoch == epoch)
+    }
+
+    /// Whether somebody needs what a life has written in a leadership.
+    pub(crate) fn needs(&self, life: Life, (id, epoch): (PartitionId, i32)) -> bool {
+        let mut before = self.partitions.get(&id).into_iter().flat_map(|placed| &placed.before);
+        self.is_current((id, epoch)) || before.any(|it| (it.life, it.epoch) == (life, epoch))
     }
 
     /// Takes the next object.
@@ -144,13 +147,16 @@ impl State {
         let mut news = Vec::new();
         for entry in entries {
             match entry {
-                Entry::Found { format: FORMAT } => {}
+                Entry::Found { format: 1..=FORMAT } => {}
                 Entry::Found { format } => return Err(OtherFormat(format)),
                 Entry::Join { member } => self.join(member, &mut news),
                 Entry::End { life, end } => self.end(life, end, &mut news),
                 Entry::Move { to, end } => self.hand_over(writer, &to, end, &mut news),
                 Entry::Swept { life } => {
                     self.ended.remove(&life);
+                }
+                Entry::TopicSwept { id } => {
+                    self.removed.remove(&id);
                 }
                 Entry::Rooted { through } => self.rooted(writer, through),
                 Entry::Records { proposal, records } => {
@@ -243,29 +249,14 @@ impl State {
                     self.lead(id, wanted.then_some(record.leader), news);
                 }
                 Ok(MetaRecord::RemoveTopic { id }) => self.remove(id),
-                Ok(MetaRecord::Config { resource_type: TOPIC, resource, name, value }) => {
-                    let value = value.as_deref().unwrap_or_default();
-                    let (names, is_so) = match &*name {
-                        "cleanup.policy" => (&mut self.compacted, value.contains("compact")),
-                        "min.compaction.lag.ms" => (&mut self.lagging, !matches!(value, "" | "0")),
-                        _ => continue,
-                    };
-                    let topic = TopicName::from(&*resource);
-                    if is_so {
-                        names.insert(topic);
-                    } else {
-                        names.remove(&topic);
-                    }
-                }
                 _ => {}
             }
         }
     }
 
     fn remove(&mut self, topic_id: TopicId) {
-        let Some((name, count)) = self.topics.remove(&topic_id) else { return };
-        self.compacted.remove(&name);
-        self.lagging.remove(&name);
+        let Some((_, count)) = self.topics.remove(&topic_id) else { return };
+        self.removed.insert(topic_id);
         for partition in 0..count {
             let placed = self.partitions.remove(&PartitionId { topic_id, partition });
             let leader = placed.and_then(|placed| placed.leader);
@@ -434,14 +425,14 @@ mod tests {
         apply(&mut state, 1, Entry::End { life: Life(0), end: 5 });
         let given = state.partitions.values().next().unwrap().since;
         for (through, needed) in [(given, true), (given + 1, false)] {
-            assert_eq!(state.unneeded(), None);
+            assert!(state.unneeded().is_empty());
             apply(&mut state, 1, Entry::Rooted { through });
             let id = *state.partitions.keys().next().unwrap();
-            assert_eq!(state.needs(Life(0), id, 0), needed);
+            assert_eq!(state.needs(Life(0), (id, 0)), needed);
         }
-        assert_eq!(state.unneeded(), Some((Life(0), 5)));
+        assert_eq!(state.unneeded(), [(Life(0), 5)].into());
         apply(&mut state, 1, Entry::Swept { life: Life(0) });
-        assert_eq!(state.unneeded(), None);
+        assert!(state.unneeded().is_empty());
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use super::looks::{UNCOMMITTED, fetch_request};
 use super::verbs::{
     COMMIT, LONG_MS, Who, batch, create_topics, end, find_coordinator, init, produce,
 };
-use crate::batch::{batches, join};
+use crate::batch::batches;
 use crate::cluster::{
     BucketOp, BucketOutcome, BucketSilent, ClusterInput, ClusterOutput, PeerError, PeerRequestId,
 };
@@ -24,7 +23,7 @@ use crate::wire::{Request, Response};
 /// Members, their bucket, and the requests between them.
 struct Crowd {
     members: BTreeMap<i32, Bench>,
-    objects: BTreeMap<String, Bytes>,
+    bucket: crate::memory::Bucket,
     under_way: Vec<(i32, PeerRequestId, i32, RequestId)>,
     now: Now,
     lives: u128,
@@ -38,7 +37,7 @@ impl Crowd {
     fn start(nodes: &[i32]) -> Self {
         let mut crowd = Self {
             members: BTreeMap::new(),
-            objects: BTreeMap::new(),
+            bucket: Default::default(),
             under_way: Vec::new(),
             now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
             lives: 0,
@@ -123,37 +122,8 @@ impl Crowd {
     }
 
     fn perform(&mut self, op: BucketOp) -> BucketOutcome {
-        match op {
-            BucketOp::Create { key, .. } if self.objects.contains_key(&key) => {
-                BucketOutcome::Exists
-            }
-            BucketOp::Create { key, data } => {
-                self.created += 1;
-                self.objects.insert(key, join(&data));
-                BucketOutcome::Done
-            }
-            BucketOp::Get { key } => match self.objects.get(&key) {
-                Some(bytes) => BucketOutcome::Bytes(bytes.clone()),
-                None => BucketOutcome::Absent,
-            },
-            BucketOp::Read { key, position, length } => match self.objects.get(&key) {
-                Some(bytes) => {
-                    let from = usize::try_from(position).unwrap().min(bytes.len());
-                    let to = (from + length as usize).min(bytes.len());
-                    BucketOutcome::Bytes(bytes.slice(from..to))
-                }
-                None => BucketOutcome::Absent,
-            },
-            BucketOp::List { folder } => {
-                let folder = alloc::format!("{folder}/");
-                let names = self.objects.keys().filter(|key| key.starts_with(&folder));
-                BucketOutcome::Keys(names.cloned().collect())
-            }
-            BucketOp::Delete { key } => {
-                self.objects.remove(&key);
-                BucketOutcome::Done
-            }
-        }
+        self.created += usize::from(op.name() == "create");
+        self.bucket.perform(op)
     }
 
     fn pass_ms(&mut self, ms: u64) {
@@ -264,7 +234,7 @@ fn a_topic_that_all_members_create_at_once_is_created_once() {
     crowd.pass_ms(2_000);
     let name = TRANSACTION_STATE_TOPIC.as_bytes();
     let speaks_of_it = |object: &&Bytes| object.windows(name.len()).any(|part| part == name);
-    let metadata = crowd.objects.iter().filter(|(key, _)| key.starts_with("metadata/"));
+    let metadata = crowd.bucket.objects.iter().filter(|(key, _)| key.starts_with("metadata/"));
     assert_eq!(metadata.map(|(_, object)| object).filter(speaks_of_it).count(), 1);
 }
 
@@ -336,7 +306,7 @@ fn a_cluster_that_was_off_has_everything_when_it_is_back() {
     for offset in 0..600 {
         assert_eq!(crowd.write("t-0", None, Who::NOBODY, -1), (0, offset));
     }
-    assert!(crowd.objects.len() < 400, "checkpoints keep the journal short");
+    assert!(crowd.bucket.objects.len() < 400, "checkpoints keep the journal short");
     for offset in 600..603 {
         crowd.members.clear();
         crowd.join(1);
@@ -348,11 +318,11 @@ fn a_cluster_that_was_off_has_everything_when_it_is_back() {
 #[test]
 fn the_objects_of_a_compacted_log_hold_the_newest_of_each_key() {
     let mut crowd = Crowd::start(&[1]);
-    let request = create_topics("t", 1, &[("cleanup.policy", "compact")]);
+    let request = create_topics("t", 1, &[("cleanup.policy", "compact"), ("segment.ms", "1")]);
     let Response::CreateTopics(data) = crowd.ask(1, 7, request) else { panic!("another answer") };
     assert_eq!(data.topics[0].error_code, 0);
     let size = |crowd: &Crowd| {
-        let of_logs = crowd.objects.iter().filter(|(key, _)| key.starts_with("segments/"));
+        let of_logs = crowd.bucket.objects.iter().filter(|(key, _)| key.starts_with("segments/"));
         of_logs.map(|(_, bytes)| bytes.len()).sum::<usize>()
     };
     let mut offset = 0;
@@ -374,7 +344,7 @@ fn the_objects_of_a_compacted_log_hold_the_newest_of_each_key() {
 #[test]
 fn a_compacted_log_that_is_handed_over_keeps_the_objects_that_its_next_leader_may_name() {
     let mut crowd = Crowd::start(&[1, 2]);
-    let request = create_topics("t", 1, &[("cleanup.policy", "compact")]);
+    let request = create_topics("t", 1, &[("cleanup.policy", "compact"), ("segment.ms", "1")]);
     let Response::CreateTopics(data) = crowd.ask(1, 7, request) else { panic!("another answer") };
     assert_eq!(data.topics[0].error_code, 0);
     crowd.pass_ms(500);

@@ -124,7 +124,7 @@ impl Store {
     #[must_use]
     pub fn cleanable(&self, id: PartitionId, bound: Offset, old_ms: i64) -> Option<Cleanable> {
         let log = self.logs.by_id.get(&id)?;
-        if log.offline || log.cleaned.impossible || log.is_elsewhere() {
+        if log.offline || log.cleaned.impossible {
             return None;
         }
         let count = cleanable_segments(log, bound, old_ms);

@@ -1,62 +1,73 @@
-//! Segments whose records are not in the log's folder: somebody else wrote them, and they are read
-//! where they are.
+//! What a log has outside its folder: files that somebody else keeps, which are read where they are.
+//!
+//! They begin where the log does and may reach into its segments. So a segment is a copy as soon as they
+//! reach behind it, and may go.
 
-use alloc::vec::Vec;
+use alloc::collections::VecDeque;
 
-use super::Log;
-use super::segment::Segment;
 use crate::file::Elsewhere;
-use crate::store::Store;
-use crate::types::{Offset, PartitionId};
+use crate::types::Offset;
 
-fn segment(of: Elsewhere) -> Segment {
-    Segment {
-        size: of.bytes,
-        written: of.bytes,
-        durable: of.bytes,
-        max_timestamp: of.max_timestamp,
-        max_timestamp_offset: of.max_timestamp_offset,
-        first_timestamp: of.max_timestamp,
-        elsewhere: Some(of.path),
-        ..Segment::new(of.base)
-    }
+/// Places that are remembered of one log: so many readers can read on without a search.
+const PLACES_MAX: usize = 256;
+
+/// The files of a log that are elsewhere.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Away {
+    /// Ascending, without gaps.
+    pub(crate) files: VecDeque<Elsewhere>,
+    /// The offset behind all that ever were.
+    pub(crate) end: Offset,
+    /// They were compacted below this offset, and the segments were not.
+    pub(crate) holes_end: Offset,
+    /// Where reads have ended: the file's base, the offset behind a batch, and its position. These
+    /// files have no index.
+    places: VecDeque<(Offset, Offset, u64)>,
 }
 
-impl Log {
-    /// Whether something of it is elsewhere: such a log is not cleaned here.
-    pub(crate) fn is_elsewhere(&self) -> bool {
-        self.segments.iter().any(|segment| segment.elsewhere.is_some())
+impl Away {
+    /// Takes files in place of those with the same offsets; whether there were any.
+    pub(crate) fn take(&mut self, new: &[Elsewhere]) -> bool {
+        let (Some(first), Some(last)) = (new.first(), new.last()) else { return false };
+        let [from, to] = [first.base, last.end].map(|end| self.below(end));
+        let behind = self.files.split_off(to);
+        self.files.truncate(from);
+        self.files.extend(new.iter().cloned().chain(behind));
+        self.places.retain(|(base, ..)| !(first.base..last.end).contains(base));
+        from < to
     }
-}
 
-impl Store {
-    /// What a log has elsewhere, below `end`, was compacted into other files. Who reads it begins again.
-    pub fn compacted_elsewhere(&mut self, id: PartitionId, segments: Vec<Elsewhere>, end: Offset) {
-        let Some(log) = self.logs.by_id.get_mut(&id).filter(|log| log.is_elsewhere()) else {
-            return;
+    /// How many files end at an offset or before it.
+    fn below(&self, offset: Offset) -> usize {
+        self.files.partition_point(|file| file.end <= offset)
+    }
+
+    pub(crate) fn forget_below(&mut self, offset: Offset) {
+        self.files.drain(..self.below(offset));
+    }
+
+    /// The file that has an offset.
+    pub(crate) fn file_of(&self, offset: Offset) -> Option<&Elsewhere> {
+        self.files.get(self.below(offset))
+    }
+
+    /// The position of a batch at or before the one that holds `offset`, in the file of this base.
+    pub(crate) fn position_for(&self, base: Offset, offset: Offset) -> u64 {
+        let before = self.places.iter().filter(|(of, at, _)| *of == base && *at <= offset);
+        before.map(|(.., position)| *position).max().unwrap_or(0)
+    }
+
+    pub(crate) fn remember(&mut self, base: Offset, offset: Offset, position: u64) {
+        self.places.truncate(PLACES_MAX - 1);
+        self.places.push_front((base, offset, position));
+    }
+
+    /// Bytes below an offset. Of the file that it lies in they are estimated.
+    pub(crate) fn bytes_below(&self, offset: Offset) -> u64 {
+        let share = |file: &Elsewhere| {
+            let below = file.end.min(offset).abs_diff(file.base);
+            file.bytes.saturating_mul(below) / file.end.abs_diff(file.base).max(1)
         };
-        let here = log.segments.extract_if(.., |segment| segment.elsewhere.is_none());
-        let here: Vec<Segment> = here.collect();
-        log.segments = segments.into_iter().map(segment).chain(here).collect();
-        log.cleaned.holes_end = log.cleaned.holes_end.max(end);
-        log.cleaned.replaced += 1;
-        self.checkpoints.dirty.insert(id);
-    }
-
-    /// Gives a log that was just created what it has elsewhere, below `end`. There may be holes below
-    /// `holes_end`.
-    pub fn begin_elsewhere(
-        &mut self,
-        id: PartitionId,
-        segments: Vec<Elsewhere>,
-        end: Offset,
-        holes_end: Offset,
-    ) {
-        let Some(log) = self.logs.by_id.get_mut(&id) else { return };
-        let segments = segments.into_iter().map(segment);
-        log.segments = segments.chain([Segment::new(end)]).collect();
-        log.log_end = end;
-        log.cleaned.holes_end = holes_end;
-        self.checkpoints.dirty.insert(id);
+        self.files.iter().take_while(|file| file.base < offset).map(share).sum()
     }
 }

@@ -10,17 +10,20 @@ pub(crate) mod logs;
 pub(crate) mod segment;
 pub(crate) mod sync_set;
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::file::Elsewhere;
 use crate::partition::AbortedTxn;
 use crate::store::files;
 use crate::store::files::checkpoint::{LogImage, SegmentImage, SnapshotImage};
 use crate::store::log::block::Block;
 use crate::store::log::boundaries::Gap;
+use crate::store::log::elsewhere::Away;
 use crate::store::log::segment::{Limits, Segment};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
@@ -138,6 +141,8 @@ pub(crate) struct Log {
     pub(crate) log_end: Offset,
     /// Ascending, never empty; the last is the one appended to.
     pub(crate) segments: Vec<Segment>,
+    /// What it has outside its folder.
+    pub(crate) away: Option<Box<Away>>,
     pub(crate) recent: Recent,
     pub(crate) durable: Durable,
     pub(crate) cleaned: Cleaned,
@@ -157,6 +162,7 @@ impl Log {
             log_start: 0,
             log_end: 0,
             segments: alloc::vec![Segment::new(0)],
+            away: None,
             recent: Recent::default(),
             durable: Durable::default(),
             cleaned: Cleaned::default(),
@@ -229,6 +235,9 @@ impl Log {
     pub(crate) fn move_start(&mut self, offset: Offset) -> Vec<Segment> {
         self.log_start = self.log_start.max(offset.min(self.log_end));
         let start = self.log_start;
+        if let Some(away) = &mut self.away {
+            away.forget_below(start);
+        }
         if let Some(new) = self.active().closed_at(start, self.log_end) {
             self.active_mut().index_time();
             self.segments.push(new);
@@ -263,21 +272,30 @@ impl Log {
         high_watermark: Offset,
     ) -> Option<Offset> {
         let ends = self.segments.iter().skip(1).map(|segment| segment.base);
-        let ends: Vec<Offset> = ends.chain([self.log_end]).collect();
+        let here = ends.chain([self.log_end]).zip(&self.segments);
+        let first = self.segments[0].base;
+        let elsewhere = self.elsewhere().take_while(|file| file.base.max(self.log_start) < first);
+        // The end, the bytes and the largest timestamp of each.
+        let all: Vec<(Offset, u64, i64)> = elsewhere
+            .map(|file| (file.end.min(first), file.bytes, file.max_timestamp))
+            .chain(here.map(|(end, segment)| (end, segment.size, segment.max_timestamp)))
+            .collect();
         let mut excess = u64::try_from(retention_bytes).ok().map(|keep| {
-            let size = self.segments.iter().map(|segment| segment.size).sum::<u64>();
-            size.saturating_sub(keep)
+            // A file that reaches into the segments does not count: too much would go for it.
+            let before = self.elsewhere().take_while(|file| file.end <= first);
+            let sizes = self.segments.iter().map(|segment| segment.size);
+            sizes.chain(before.map(|file| file.bytes)).sum::<u64>().saturating_sub(keep)
         });
         let mut gone = 0_usize;
-        for (segment, end) in self.segments.iter().zip(&ends) {
+        for &(end, size, max_timestamp) in &all {
             let expired = retention_ms >= 0
-                && segment.max_timestamp >= 0
-                && now_ms.saturating_sub(segment.max_timestamp) > retention_ms;
-            let too_much = excess.is_some_and(|excess| excess > 0 && excess >= segment.size);
-            if segment.size == 0 || *end > high_watermark || !(expired || too_much) {
+                && max_timestamp >= 0
+                && now_ms.saturating_sub(max_timestamp) > retention_ms;
+            let too_much = excess.is_some_and(|excess| excess > 0 && excess >= size);
+            if size == 0 || end > high_watermark || !(expired || too_much) {
                 break;
             }
-            excess = excess.map(|excess| excess.saturating_sub(segment.size));
+            excess = excess.map(|excess| excess.saturating_sub(size));
             gone += 1;
         }
         // Below the start already, and kept so far because the log was written there.
@@ -285,9 +303,19 @@ impl Log {
         let Some(last) = gone.checked_sub(1) else {
             return left_over.then_some(self.log_start);
         };
-        self.limits.roll_next |= gone == self.segments.len();
-        let start = ends[last].max(self.log_start);
+        self.limits.roll_next |= gone == all.len();
+        let start = all[last].0.max(self.log_start);
         (start > self.log_start || left_over).then_some(start)
+    }
+
+    /// Its files that are elsewhere, ascending.
+    pub(crate) fn elsewhere(&self) -> impl DoubleEndedIterator<Item = &Elsewhere> {
+        self.away.iter().flat_map(|away| &away.files)
+    }
+
+    /// Whether readers find an offset there, and not in a segment.
+    pub(crate) fn is_elsewhere(&self, offset: Offset) -> bool {
+        self.away.as_ref().is_some_and(|away| offset < away.holes_end.max(self.segments[0].base))
     }
 
     /// Adds an entry to the transaction index of the segment that holds its marker.

@@ -40,8 +40,6 @@ pub(crate) struct Segment {
     pub(crate) cleaned: bool,
     /// Readers find it under the cleaning's name.
     pub(crate) aside: bool,
-    /// Readers find it there, and nothing of it is in the log's folder.
-    pub(crate) elsewhere: Option<FilePath>,
     pub(crate) index: OffsetIndex,
     pub(crate) time: TimeIndex,
     pub(crate) txn: TxnIndex,
@@ -92,7 +90,6 @@ impl Segment {
             first_timestamp: -1,
             cleaned: false,
             aside: false,
-            elsewhere: None,
             index: OffsetIndex::default(),
             time: TimeIndex::default(),
             txn: TxnIndex::default(),
@@ -108,9 +105,7 @@ impl Segment {
 
     /// Where its log file is.
     pub(crate) fn log_path(&self, folder: &str) -> FilePath {
-        if let Some(path) = &self.elsewhere {
-            path.clone()
-        } else if self.aside {
+        if self.aside {
             Kind::Log.cleaned_path(folder, self.base)
         } else {
             Kind::Log.path(folder, self.base)

@@ -48,10 +48,9 @@ impl Log {
         self.stay(at, first, last, bytes_min).map(|found| self.read_on(at, last, wanted, found))
     }
 
-    /// Whether a segment is a file here that no cleaning went over.
+    /// Whether a segment is a file that no cleaning went over.
     fn is_gapless(&self, at: usize) -> bool {
-        let segment = &self.segments[at];
-        segment.base >= self.cleaned.holes_end && segment.elsewhere.is_none()
+        self.segments[at].base >= self.cleaned.holes_end
     }
 
     /// The last place that fits of those that are known without a start: a segment's end, and the

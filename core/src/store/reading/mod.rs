@@ -7,6 +7,7 @@
 //! in the file and were checked ([`crate::store::reading::in_file`]).
 
 pub(crate) mod batches;
+mod elsewhere;
 mod in_file;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use self::batches::{Batches, Wanted};
 use super::{Purpose, Store};
 use crate::batch::{BatchHeader, Order};
-use crate::io::{FileOp, FileOutcome, FileResult};
+use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
 use crate::store::events::{ReadId, ReadOutcome, StorageError, StoreEvent};
 use crate::store::files::Kind;
@@ -49,6 +50,8 @@ pub(crate) struct PendingRead {
     end: u64,
     /// [`Cleaned::replaced`](crate::store::log::Cleaned::replaced) when the read was emitted.
     replaced: u32,
+    /// The file, if it is not one of the log's folder.
+    elsewhere: Option<FilePath>,
 }
 
 impl PendingRead {
@@ -61,6 +64,11 @@ impl PendingRead {
 impl Store {
     /// Reads batches of a log. Never crosses a segment.
     pub fn read(&mut self, id: PartitionId, wanted: Wanted) -> ReadOutcome {
+        self.reads.last += 1;
+        self.read_as(ReadId(self.reads.last), id, wanted)
+    }
+
+    fn read_as(&mut self, read_id: ReadId, id: PartitionId, wanted: Wanted) -> ReadOutcome {
         let Some(log) = self.logs.by_id.get(&id) else {
             return ReadOutcome::Error(StorageError::UnknownLog);
         };
@@ -79,6 +87,9 @@ impl Store {
         if max_bytes == 0 && !wanted.at_least_one {
             return ReadOutcome::Ready(Batches::default());
         }
+        if log.is_elsewhere(offset) {
+            return self.read_elsewhere(read_id, id, wanted);
+        }
         if let Some(found) = log.unread(wanted, self.config.unread_bytes_min) {
             return ReadOutcome::Ready(found);
         }
@@ -91,10 +102,17 @@ impl Store {
         // What may lie between an index entry and the batch that is wanted.
         let interval = u64::from(self.config.index_interval_bytes) * index::SPARSE as u64;
         let length = u64::from(max_bytes).saturating_add(interval).min(READ_BYTES_MAX);
-        self.reads.last += 1;
-        let read_id = ReadId(self.reads.last);
         mark!(ReadFromFile);
-        let read = PendingRead { id, wanted, segment, position, length, end: 0, replaced: 0 };
+        let read = PendingRead {
+            id,
+            wanted,
+            segment,
+            position,
+            length,
+            end: 0,
+            replaced: 0,
+            elsewhere: None,
+        };
         self.emit_read(read_id, read);
         ReadOutcome::Pending(read_id)
     }
@@ -123,17 +141,24 @@ impl Store {
     #[must_use]
     pub fn offset_for_timestamp(&self, id: PartitionId, timestamp: i64) -> Option<Offset> {
         let log = self.logs.by_id.get(&id)?;
-        let found = log.segments.iter().find_map(|s| s.offset_for_timestamp(timestamp))?;
+        let mut elsewhere = log.elsewhere().take_while(|file| log.is_elsewhere(file.base));
+        let found = match elsewhere.find(|file| file.max_timestamp >= timestamp) {
+            Some(file) => file.base,
+            None => log.segments.iter().find_map(|s| s.offset_for_timestamp(timestamp))?,
+        };
         Some(found.max(log.log_start))
     }
 
     /// The largest timestamp of a log (ms) and the last offset of the first batch that has it.
     #[must_use]
     pub fn max_timestamp(&self, id: PartitionId) -> Option<(i64, Offset)> {
-        let segments =
-            self.logs.by_id.get(&id)?.segments.iter().filter(|s| s.max_timestamp_offset >= 0);
-        let max = segments.rev().max_by_key(|segment| segment.max_timestamp)?;
-        Some((max.max_timestamp, max.max_timestamp_offset))
+        let log = self.logs.by_id.get(&id)?;
+        let elsewhere = log.elsewhere().map(|file| (file.max_timestamp, file.max_timestamp_offset));
+        let here = log.segments.iter().map(|s| (s.max_timestamp, s.max_timestamp_offset));
+        // Such a file may hold much that went with the segments.
+        let elsewhere = elsewhere.filter(|(_, offset)| *offset >= log.log_start);
+        let here = here.filter(|(_, offset)| *offset >= 0 && !log.is_elsewhere(*offset));
+        elsewhere.chain(here).rev().max_by_key(|(timestamp, _)| *timestamp)
     }
 
     fn emit_read(&mut self, read_id: ReadId, mut read: PendingRead) {
@@ -168,6 +193,13 @@ impl Store {
         {
             // The file is another one by now; what was read is of neither use nor harm.
             mark!(ReadBegunAgain);
+            if log.away.is_some() {
+                return match self.read_as(read_id, read.id, read.wanted) {
+                    ReadOutcome::Ready(found) => self.end_read(read_id, Ok(found)),
+                    ReadOutcome::Error(error) => self.end_read(read_id, Err(error)),
+                    ReadOutcome::Pending(_) => {}
+                };
+            }
             (read.segment, read.position) = (segment, position);
             return self.emit_read(read_id, read);
         }
@@ -180,6 +212,9 @@ impl Store {
             Ok(_) => return self.end_read(read_id, Err(StorageError::Io)),
             Err(error) => return self.end_read(read_id, Err(error.into())),
         };
+        if read.elsewhere.is_some() {
+            return self.take_in_elsewhere(read_id, read, bytes);
+        }
         self.take_in(read_id, read, bytes);
     }
 

@@ -140,7 +140,6 @@ pub(super) fn load_segment(
         first_timestamp: image.first_timestamp,
         cleaned: false,
         aside: false,
-        elsewhere: None,
         index: IndexFile::read(&index.unwrap_or_default()),
         time: IndexFile::read(&time.unwrap_or_default()),
         txn: IndexFile::read(&txn.unwrap_or_default()),

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use verdict_core::cluster::{
     BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket, ClusterInput, Leader,
     Observer,
 };
+use verdict_core::memory;
 use verdict_core::types::PartitionId;
 use verdict_page::Kind;
 
@@ -41,7 +41,7 @@ pub(in crate::world) enum Fate {
 /// The objects.
 #[derive(Clone, Debug, Default)]
 pub(in crate::world) struct Bucket {
-    objects: BTreeMap<String, Bytes>,
+    memory: memory::Bucket,
     observer: Observer,
     /// By member: until when it does not reach the bucket.
     cut_until_us: BTreeMap<usize, u64>,
@@ -50,45 +50,13 @@ pub(in crate::world) struct Bucket {
 impl Bucket {
     /// Performs an operation.
     pub(in crate::world) fn perform(&mut self, op: BucketOp) -> BucketOutcome {
-        match op {
-            BucketOp::Create { key, .. } if self.objects.contains_key(&key) => {
-                BucketOutcome::Exists
-            }
-            BucketOp::Create { key, data } => {
-                let bytes: Vec<u8> = data.iter().flat_map(|part| part.iter().copied()).collect();
-                self.objects.insert(key, bytes.into());
-                BucketOutcome::Done
-            }
-            BucketOp::Get { key } => match self.objects.get(&key) {
-                Some(bytes) => BucketOutcome::Bytes(bytes.clone()),
-                None => BucketOutcome::Absent,
-            },
-            BucketOp::Read { key, position, length } => match self.objects.get(&key) {
-                Some(bytes) => {
-                    let from = (position as usize).min(bytes.len());
-                    BucketOutcome::Bytes(
-                        bytes.slice(from..(from + length as usize).min(bytes.len())),
-                    )
-                }
-                None => BucketOutcome::Absent,
-            },
-            BucketOp::List { folder } => {
-                let folder = format!("{folder}/");
-                let behind = self.objects.range(folder.clone()..);
-                let names = behind.map(|(key, _)| key.clone());
-                BucketOutcome::Keys(names.take_while(|key| key.starts_with(&folder)).collect())
-            }
-            BucketOp::Delete { key } => {
-                self.objects.remove(&key);
-                BucketOutcome::Done
-            }
-        }
+        self.memory.perform(op)
     }
 
     /// Reads what the metadata say by now; whether there was something new.
     fn observe(&mut self) -> bool {
         let mut is_new = false;
-        while let Some(object) = self.objects.get(&self.observer.next_key()) {
+        while let Some(object) = self.memory.objects.get(&self.observer.next_key()) {
             assert!(self.observer.take(object), "members write what can be read");
             is_new = true;
         }

@@ -1,0 +1,104 @@
+//! Operations that are tried until the bucket has said what became of them.
+//!
+//! A creation is of a name that nobody else writes anything different to: whatever is there is it.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use super::Pause;
+use super::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::time::Timestamp;
+
+#[derive(Clone, Debug)]
+struct Errand<P> {
+    purpose: P,
+    op: BucketOp,
+    /// Nobody knows whether the object was created: it is looked for.
+    looks: bool,
+    pause: Pause,
+}
+
+/// Operations, each with what it is for.
+#[derive(Clone, Debug)]
+pub(super) struct Errands<P> {
+    open: BTreeMap<u64, Errand<P>>,
+    due: BTreeSet<(Timestamp, u64)>,
+    last: u64,
+}
+
+impl<P> Errands<P> {
+    pub(super) const fn new() -> Self {
+        Self { open: BTreeMap::new(), due: BTreeSet::new(), last: 0 }
+    }
+
+    pub(super) fn push(&mut self, purpose: P, op: BucketOp) {
+        self.last += 1;
+        self.open.insert(self.last, Errand { purpose, op, looks: false, pause: Pause::default() });
+        self.due.insert((Timestamp::default(), self.last));
+    }
+
+    /// Gives some up: nobody hears of their ends.
+    pub(super) fn forget(&mut self, is_over: impl Fn(&P) -> bool) {
+        self.open.retain(|_, errand| !is_over(&errand.purpose));
+        self.due.retain(|(_, number)| self.open.contains_key(number));
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        self.due.first().map(|(at, _)| *at)
+    }
+
+    /// The next operation, with the number that its answer is to have.
+    pub(super) fn op(&mut self, now: Timestamp) -> Option<(u64, BucketOp)> {
+        self.next_timeout().filter(|at| *at <= now)?;
+        let (_, number) = self.due.pop_first()?;
+        let Errand { op, looks, .. } = self.open.get(&number)?;
+        Some((number, if *looks { BucketOp::look_for(op.key().into()) } else { op.clone() }))
+    }
+
+    /// Takes an answer; what has come of the errand, if it is over.
+    pub(super) fn answered(
+        &mut self,
+        now: Timestamp,
+        number: u64,
+        result: BucketResult,
+    ) -> Option<(P, BucketOutcome)> {
+        let errand = self.open.get_mut(&number)?;
+        let is_creation = matches!(errand.op, BucketOp::Create { .. });
+        let outcome = match result {
+            Ok(outcome) if !is_creation => outcome,
+            Ok(BucketOutcome::Done | BucketOutcome::Bytes(_)) => BucketOutcome::Done,
+            // "Exists" is also said when two requests for one name met, and neither was done.
+            doubt => {
+                errand.looks = is_creation && doubt != Ok(BucketOutcome::Absent);
+                self.due.insert((errand.pause.next(now), number));
+                return None;
+            }
+        };
+        self.open.remove(&number).map(|errand| (errand.purpose, outcome))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::BucketSilent;
+
+    const LATER: Timestamp = Timestamp(1 << 40);
+
+    #[test]
+    fn a_creation_is_over_only_when_its_object_was_seen() {
+        let mut errands = Errands::new();
+        errands.push((), BucketOp::Create { key: "a".into(), data: alloc::vec![] });
+        for (name, result, is_over) in [
+            ("create", Ok(BucketOutcome::Exists), false),
+            ("read", Ok(BucketOutcome::Absent), false),
+            ("create", Err(BucketSilent), false),
+            ("read", Err(BucketSilent), false),
+            ("read", Ok(BucketOutcome::Bytes("x".into())), true),
+        ] {
+            let (number, op) = errands.op(LATER).unwrap();
+            assert_eq!(op.name(), name);
+            assert_eq!(errands.answered(Timestamp(0), number, result).is_some(), is_over);
+            assert_eq!(errands.op(Timestamp(0)), None, "not without a pause");
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Volumes: a run of the metadata's objects once more as one, so that a start has few to read.
+//!
+//! They say nothing that the chain does not. Whoever has read the objects of a volume may write it, and
+//! all write the same.
+//!
+//! ```text
+//! writer u64, length i32, entries
+//! ```
+
+use alloc::vec::Vec;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::cluster::chain::object::{self, Kind, ObjectFault, Stamp};
+use crate::cluster::{BucketOp, Life, keys};
+use crate::codec::Reader;
+
+/// Objects in a volume.
+pub(crate) const OBJECTS: u64 = 128;
+
+/// The volume that the chain's end is in.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Volume {
+    content: BytesMut,
+}
+
+impl Volume {
+    /// Adds the next object; what creates the volume, if that was its last.
+    pub(crate) fn add(&mut self, number: u64, writer: Life, entries: &[u8]) -> Option<BucketOp> {
+        self.content.put_u64(writer.0);
+        self.content.put_u32(u32::try_from(entries.len()).unwrap_or(u32::MAX));
+        self.content.put_slice(entries);
+        (number % OBJECTS == OBJECTS - 1).then(|| {
+            let stamp = Stamp { kind: Kind::Volume, writer: Life(0), nonce: 0 };
+            let content = core::mem::take(&mut self.content).freeze();
+            let data = object::pack(stamp, alloc::vec![content]);
+            BucketOp::Create { key: keys::volume(number / OBJECTS), data }
+        })
+    }
+}
+
+/// The writer and the entries of each object in a volume.
+pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<(Life, Bytes)>, ObjectFault> {
+    let (stamp, content) = object::unpack(bytes)?;
+    if stamp.kind != Kind::Volume {
+        return Err(ObjectFault::Unknown);
+    }
+    let mut reader = Reader::new(&content);
+    let take = |_| {
+        let writer = Life(reader.i64()?.cast_unsigned());
+        let length = reader.i32()?.cast_unsigned() as usize;
+        Ok((writer, content.slice_ref(reader.take(length)?)))
+    };
+    (0..OBJECTS).map(take).collect()
+}

@@ -1,0 +1,47 @@
+//! A bucket in memory that does what it is asked at once.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+use bytes::Bytes;
+
+use crate::cluster::{BucketOp, BucketOutcome};
+
+/// Objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Bucket {
+    /// By name.
+    pub objects: BTreeMap<String, Bytes>,
+}
+
+impl Bucket {
+    /// Performs an operation.
+    pub fn perform(&mut self, op: BucketOp) -> BucketOutcome {
+        match (self.objects.get(op.key()), op) {
+            (Some(_), BucketOp::Create { .. }) => BucketOutcome::Exists,
+            (None, BucketOp::Create { key, data }) => {
+                self.objects.insert(key, data.concat().into());
+                BucketOutcome::Done
+            }
+            (None, BucketOp::Get { .. } | BucketOp::Read { .. }) => BucketOutcome::Absent,
+            (Some(bytes), BucketOp::Get { .. }) => BucketOutcome::Bytes(bytes.clone()),
+            (Some(bytes), BucketOp::Read { position, length, .. }) => {
+                let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
+                BucketOutcome::Bytes(bytes.slice(from..(from + length as usize).min(bytes.len())))
+            }
+            (_, BucketOp::List { folder }) => {
+                BucketOutcome::Keys(self.in_folder(&folder).map(|(key, _)| key.clone()).collect())
+            }
+            (_, BucketOp::Delete { key }) => {
+                self.objects.remove(&key);
+                BucketOutcome::Done
+            }
+        }
+    }
+
+    /// The objects in a folder and below it.
+    pub fn in_folder(&self, folder: &str) -> impl Iterator<Item = (&String, &Bytes)> {
+        let front = alloc::format!("{folder}/");
+        self.objects.range(front.clone()..).take_while(move |(key, _)| key.starts_with(&front))
+    }
+}

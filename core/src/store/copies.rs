@@ -1,0 +1,85 @@
+//! Logs that are kept [elsewhere](super::log::elsewhere): their segments are copies, for which there is
+//! only so much room.
+
+use alloc::vec::Vec;
+
+use super::Store;
+use super::log::segment::Segment;
+use super::writing::removals::Removal;
+use crate::file::Elsewhere;
+use crate::mark;
+use crate::types::{Offset, PartitionId};
+
+impl Store {
+    /// A log that was just created begins at `end`: what is below that is elsewhere.
+    pub(crate) fn begin_at(&mut self, id: PartitionId, end: Offset) {
+        let Some(log) = self.logs.by_id.get_mut(&id) else { return };
+        log.segments = alloc::vec![Segment::new(end)];
+        log.log_end = end;
+        self.checkpoints.dirty.insert(id);
+    }
+
+    /// A log has all below `end` elsewhere, some of it in these files from now on. There may be holes
+    /// below `holes_end`. Who reads what they take the place of begins again.
+    pub(crate) fn is_elsewhere(
+        &mut self,
+        id: PartitionId,
+        files: &[Elsewhere],
+        end: Offset,
+        holes_end: Offset,
+    ) {
+        let Some(log) = self.logs.by_id.get_mut(&id) else { return };
+        let away = log.away.get_or_insert_default();
+        log.cleaned.replaced = log.cleaned.replaced.wrapping_add(away.take(files).into());
+        away.forget_below(log.log_start);
+        (away.end, away.holes_end) = (away.end.max(end), away.holes_end.max(holes_end));
+        let outdated = away.holes_end;
+        while self.drop_copy(id, outdated).is_some() {}
+    }
+
+    /// Drops the oldest copies until all segments together have no more than so many bytes.
+    pub(crate) fn keep_within(&mut self, bytes_max: u64) {
+        let mut bytes = self.segment_bytes();
+        if bytes <= bytes_max {
+            return;
+        }
+        let mut by_age: Vec<(i64, PartitionId)> = Vec::new();
+        for (id, log) in &self.logs.by_id {
+            by_age.extend(log.segments.iter().map(|segment| (segment.max_timestamp, *id)));
+        }
+        by_age.sort_unstable();
+        for (_, id) in by_age {
+            if bytes > bytes_max {
+                bytes -= self.drop_copy(id, Offset::MAX).unwrap_or(0);
+            }
+        }
+    }
+
+    /// Bytes of all segments.
+    pub(crate) fn segment_bytes(&self) -> u64 {
+        self.logs.by_id.values().flat_map(|log| &log.segments).map(|segment| segment.size).sum()
+    }
+
+    /// Drops a log's first segment, if all of it is elsewhere and below `bound`; its bytes.
+    fn drop_copy(&mut self, id: PartitionId, bound: Offset) -> Option<u64> {
+        let log = self.logs.by_id.get_mut(&id)?;
+        let bound = bound.min(log.away.as_ref()?.end);
+        let end = log.end_of(0).filter(|_| log.segments[0].base < bound)?.offset;
+        if end > bound.min(log.written_end()) {
+            // So that it can go the next time.
+            log.limits.roll_next |= log.segments.len() == 1;
+            self.write_now(id);
+            return None;
+        }
+        if log.segments.len() == 1 {
+            log.segments.push(Segment::new(end));
+            log.limits.roll_next = false;
+        }
+        mark!(CopyDropped);
+        let copy = log.segments.remove(0);
+        log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
+        self.removals.queue.extend(Removal::segment(&log.folder.name, copy.base));
+        self.checkpoints.dirty.insert(id);
+        Some(copy.size)
+    }
+}

@@ -402,6 +402,14 @@ marks! {
     ProposalOutdated = "cluster.proposal.outdated",
     /// An answer waited until it was proven that its member still leads.
     AnswerHeld = "cluster.answer.held",
+    /// A member that is cut off from the bucket closes a client's connection.
+    ClientDismissed = "cluster.client.dismissed",
+    /// A member that is cut off from the others leads nothing.
+    MemberSteppedAside = "cluster.member.aside",
+    /// A busy partition goes to a member with less load.
+    MovedByLoad = "cluster.moved.by_load",
+    /// A member lets a partition that is to be added wait for the markers of the transaction before.
+    AddWaited = "cluster.add.waited",
     // node
     /// A turn that failed took along what the open one had appended after it.
     OpenTurnDiscarded = "node.open_turn_discarded",

@@ -168,7 +168,7 @@ impl NodeMachine {
     fn step(&mut self, input: Input) {
         let asked = if let Input::Request { id, .. } = &input { Some(*id) } else { None };
         let now = self.clock.now();
-        let is_news = matches!(input, Input::Cluster(_));
+        let is_news = matches!(input, Input::Cluster(_) | Input::Tick);
         let _ear = self.rig.as_ref().map(|rig| rig.listen());
         self.node.handle(now, input);
         while let Some(output) = self.node.poll_output(self.now_for_outputs(now)) {
@@ -234,6 +234,7 @@ impl NodeMachine {
             if is_member != meter.was_member() {
                 self.notices.send(Notice::Member(is_member)).unwrap_or(());
             }
+            meter.set_lag(view.lag());
             meter.is_member(is_member, view.members(), self.node_id);
         }
         if let Some(rig) = &self.rig {

@@ -16,11 +16,16 @@ use super::context::Context;
 use super::delayed::{Delayed, DelayedAddPartitions};
 use super::repeated::keep_last;
 use super::transactions::before;
+use crate::broker::Timer;
 use crate::error::ErrorCode;
 use crate::mark;
 use crate::txn::{TxnError, TxnReply, TxnReplyTo};
 use crate::types::TopicPartition;
 use crate::wire::Response;
+
+/// How long a member over a bucket lets a request wait for the markers of the transaction before, in ms.
+/// They take an object's time, and whoever is told to ask again loses more than that.
+const ENDING_MS: u64 = 500;
 
 pub(super) fn handle(
     broker: &mut Broker,
@@ -39,7 +44,17 @@ pub(super) fn handle(
     } else {
         request.transactions
     };
-    let add = DelayedAddPartitions { transactions, results: Vec::new() };
+    let waits_until = broker.now.at.after_ms(if broker.is_in_bucket() { ENDING_MS } else { 0 });
+    let add = DelayedAddPartitions { transactions, results: Vec::new(), waits_until };
+    go_on(broker, context, add);
+}
+
+/// The transaction that a request waits for has moved on, or has taken too long.
+pub(super) fn again(broker: &mut Broker, context: Context, add: DelayedAddPartitions) {
+    broker.timers.cancel(add.waits_until, Timer::VerifyAgain(context.id));
+    if let Some(ending) = add.transactions.get(add.results.len()) {
+        broker.clients.purgatory.remove_concurrent(ending.transactional_id.as_str(), context.id);
+    }
     go_on(broker, context, add);
 }
 
@@ -122,6 +137,15 @@ pub(super) fn reply(
 ) {
     let code_of = |result: Result<(), TxnError>| result.err().map_or(ErrorCode::None, Into::into);
     let transaction = add.transactions.get(add.results.len());
+    if let Some(ending) = transaction.filter(|_| broker.now.at < add.waits_until)
+        && reply == TxnReply::AddPartitions(Err(TxnError::ConcurrentTransactions))
+    {
+        mark!(AddWaited);
+        broker.timers.set(add.waits_until, Timer::VerifyAgain(context.id));
+        let purgatory = &mut broker.clients.purgatory;
+        purgatory.insert_concurrent(ending.transactional_id.as_str().into(), context.id);
+        return purgatory.insert(context, Delayed::AddPartitionsToTxn(add));
+    }
     let results = match reply {
         TxnReply::Verify(results) => {
             results.into_iter().map(|(to, result)| (to, code_of(result))).collect()

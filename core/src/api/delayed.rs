@@ -16,6 +16,7 @@ use super::produce::delayed::DelayedProduce;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId, OffsetCommit, TxnOffsets};
 use crate::meta::{MetaError, TopicPlan};
+use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
 use crate::wire::Response;
 
@@ -84,6 +85,8 @@ pub(crate) struct DelayedAddPartitions {
     pub(super) transactions: Vec<AddPartitionsToTxnTransaction>,
     /// Those of the first transactions.
     pub(super) results: Vec<Vec<(TopicPartition, ErrorCode)>>,
+    /// Until when it waits for transactions that are ending.
+    pub(super) waits_until: Timestamp,
 }
 
 /// A WriteTxnMarkers whose markers are being written.

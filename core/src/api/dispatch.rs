@@ -7,8 +7,9 @@ use super::delayed::Delayed;
 use super::refuse::refuse;
 use super::{
     acls, add_partitions, api_versions, cluster, configs, consumer_groups, delete_records, fetch,
-    group_admin, groups, hopeless, leader_epochs, list_offsets, offsets, produce, quorum, quotas,
-    replicas, rights, sasl, scram, topics, transactions, txn_admin, txn_offsets, write_txn_markers,
+    group_admin, groups, hopeless, leader_epochs, leaders, list_offsets, log_dirs, offsets,
+    produce, quorum, quotas, rights, sasl, scram, topics, transactions, txn_admin, txn_offsets,
+    write_txn_markers,
 };
 use crate::error::ErrorCode;
 use crate::io::ConnId;
@@ -126,16 +127,18 @@ fn resume_admin(broker: &mut Broker, context: Context, request: Request) {
             topics::describe_partitions(broker, &context, &request);
         }
         Request::OffsetForLeaderEpoch(request) => leader_epochs::handle(broker, &context, &request),
-        Request::ElectLeaders(request) => replicas::elect_leaders(broker, &context, request),
+        Request::ElectLeaders(request) => leaders::elect(broker, context, request),
         Request::AlterPartitionReassignments(request) => {
-            replicas::alter_reassignments(broker, &context, &request);
+            leaders::reassign(broker, context, request);
         }
-        Request::ListPartitionReassignments(_) => replicas::list_reassignments(broker, &context),
+        Request::ListPartitionReassignments(request) => {
+            leaders::list_reassignments(broker, &context, &request);
+        }
         Request::DescribeLogDirs(request) => {
-            replicas::describe_log_dirs(broker, &context, &request);
+            log_dirs::describe(broker, &context, &request);
         }
         Request::AlterReplicaLogDirs(request) => {
-            replicas::alter_log_dirs(broker, &context, request);
+            log_dirs::alter(broker, &context, request);
         }
         Request::DescribeQuorum(request) => quorum::describe(broker, &context, &request),
         Request::UpdateFeatures(request) => quorum::update_features(broker, context, request),

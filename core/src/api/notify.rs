@@ -134,8 +134,14 @@ fn group_reply(broker: &mut Broker, request: RequestId, reply: GroupReply) {
 }
 
 fn verify_again(broker: &mut Broker, request: RequestId) {
-    if let Some((context, Delayed::Produce(produce))) = broker.clients.purgatory.take(request) {
-        produce::verify_again(broker, context, produce);
+    match broker.clients.purgatory.take(request) {
+        Some((context, Delayed::Produce(produce))) => {
+            produce::verify_again(broker, context, produce)
+        }
+        Some((context, Delayed::AddPartitionsToTxn(add))) => {
+            add_partitions::again(broker, context, add)
+        }
+        _ => {}
     }
 }
 

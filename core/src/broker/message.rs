@@ -17,6 +17,8 @@ use crate::types::{Marker, ProducerEpoch, ProducerId, TopicPartition};
 pub(crate) enum MarkerReply {
     /// The transaction coordinator of this node.
     Coordinator(MarkerToken),
+    /// The coordinator has gone ahead without it.
+    Nobody,
     /// A request: one part of it, numbered by the request.
     Request { request: RequestId, part: usize },
 }

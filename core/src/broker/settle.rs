@@ -204,6 +204,7 @@ impl<L: Listener> Broker<L> {
             Message::MarkerWritten { reply: MarkerReply::Coordinator(token), result } => {
                 self.txn.marker_done(self.now, token, result);
             }
+            Message::MarkerWritten { reply: MarkerReply::Nobody, .. } => {}
             Message::MarkerWritten { reply: MarkerReply::Request { request, part }, result } => {
                 L::notify(self, Notice::PartDecided { request, part, result });
             }
@@ -220,7 +221,7 @@ impl<L: Listener> Broker<L> {
                 // Whoever coordinates a transaction has heard of each topic that it ever had.
                 MarkerReply::Coordinator(_) => Ok(()),
                 // Of another coordinator's, one may hear later.
-                MarkerReply::Request { .. } => Err(ErrorCode::UnknownTopicOrPartition),
+                _ => Err(ErrorCode::UnknownTopicOrPartition),
             };
             return self.send(Message::MarkerWritten { reply, result });
         };

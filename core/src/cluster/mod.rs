@@ -16,6 +16,7 @@
 mod bucket;
 mod chain;
 mod errands;
+pub(crate) mod greeting;
 mod keys;
 mod logs;
 mod membership;
@@ -28,8 +29,7 @@ use alloc::vec::Vec;
 
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket};
 pub(crate) use self::logs::known::Known;
-pub(crate) use self::logs::rules::Rules;
-pub(crate) use self::membership::{Membership, MembershipConfig, Said};
+pub(crate) use self::membership::{Membership, MembershipConfig, NodeState, Said};
 pub use self::metadata::observer::Observer;
 pub(crate) use self::told::{Earlier, ProposalId, Stored, Told};
 
@@ -91,6 +91,17 @@ impl From<&Contact> for Member {
     fn from(contact: &Contact) -> Self {
         Self { id: contact.id, host: contact.host.clone(), port: contact.port }
     }
+}
+
+/// How far the bucket is behind a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lag {
+    /// Bytes of changes that are not committed.
+    pub bytes: u64,
+    /// How long the oldest of them has waited.
+    pub ms: u64,
+    /// Bytes of its journal that no checkpoint has begun to cover.
+    pub tail_bytes: u64,
 }
 
 /// Who leads a partition.

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{ClusterInput, Known, Lead, Leader, Member};
+use super::{ClusterInput, ConfirmId, Known, Lead, Leader, Member, NodeId};
 use crate::file::Elsewhere;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, PartitionId};
@@ -61,4 +61,14 @@ pub(crate) enum Told {
     Stored(Vec<Stored>),
     /// Somebody else may lead these from now on; who does is not known yet.
     Lose(Vec<PartitionId>),
+    /// The same of all that it leads: its life is over.
+    Fell,
+    /// All changes of a turn have their place in the journal, so whatever the node changes from here on
+    /// is committed only if they are. Its transaction coordinator may go ahead as if they were, as long
+    /// as nobody outside hears of it.
+    InLine(ConfirmId),
+    /// An operator wants a partition led by the first of these that is there; by anybody, if by none.
+    Assigned(PartitionId, Vec<NodeId>),
+    /// These members do not reach the others, and lead nothing meanwhile.
+    Aside(Vec<NodeId>),
 }

@@ -302,11 +302,10 @@ properties! {
     verdict_recovery_logs_per_turn: i32 = 64, "64", "verdict.recovery.logs.per.turn", [1, 1000000];
     /// How long a member of a cluster may write nothing before others lead in its place, in ms.
     verdict_lease_ms: u64 = 6000, "6000", "verdict.lease.ms", [100, 3600000];
-    /// How long a change waits for others to go to the bucket with it, in ms, while an object is on
-    /// its way.
-    verdict_bucket_linger_ms: u64 = 5, "5", "verdict.bucket.linger.ms", [0, 1000];
-    /// How often a member looks for topics and settings that others have changed, in ms.
-    verdict_bucket_poll_ms: u64 = 250, "250", "verdict.bucket.poll.ms", [1, 60000];
+    /// Least time between two objects of a member's journal, in ms: what comes meanwhile shares one.
+    verdict_bucket_linger_ms: u64 = 0, "0", "verdict.bucket.linger.ms", [0, 1000];
+    /// How often a member looks for changes of the metadata that no other has told it of, in ms.
+    verdict_bucket_poll_ms: u64 = 1000, "1000", "verdict.bucket.poll.ms", [1, 60000];
     /// Bytes of records that a member keeps in its data directory; older ones are read from the bucket.
     verdict_bucket_cache_bytes: u64 = 4294967296, "4294967296", "verdict.bucket.cache.bytes", [0, MAX];
     /// The finalized level of the feature transaction.version.

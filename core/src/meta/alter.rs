@@ -159,7 +159,9 @@ impl Meta {
         *left = left.checked_sub(added).ok_or(MetaError::TooManyPartitions)?;
         let mut wanted = wish.assignments.iter().flatten().map(|nodes| nodes[0]);
         let record = |partition| self.partition_record(topic.id, partition, wanted.next());
-        Ok((has..wants).map(record).map(|record| self.encode(&record)).collect())
+        let records = (has..wants).map(record).map(|record| self.encode(&record));
+        let wishes = (has..).zip(wish.assignments.iter().flatten().map(Vec::as_slice));
+        Ok(records.chain(self.assignment_records(topic.id, wishes)).collect())
     }
 
     fn check_new_assignments(&self, wish: &NewPartitions, added: usize) -> Result<(), MetaError> {

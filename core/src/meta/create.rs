@@ -12,8 +12,10 @@ use bytes::Bytes;
 use super::configs::{invalid, topic_config};
 use super::records::{MetaRecord, PartitionRecord};
 use super::{CONFIG_OF_TOPIC, Meta, MetaError};
+use crate::meta::assignment;
 use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, TRANSACTION_STATE_TOPIC, TopicId, TopicName,
+    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId,
+    TopicName,
 };
 
 /// Longest topic name, in bytes: `name-partition` has to be a folder's name.
@@ -174,6 +176,8 @@ impl Meta {
         };
         if !validate_only {
             plan.records = self.creation_records(&plan, &assigned);
+            let wishes = spec.assignments.iter().map(|(index, nodes)| (*index, &nodes[..]));
+            plan.records.extend(self.assignment_records(plan.id, wishes));
             self.creating.insert(plan.name.clone(), plan.id);
         }
         Ok(plan)
@@ -301,6 +305,17 @@ impl Meta {
             leader_epoch: self.leader_epoch(),
             directories: vec![self.config.directory_id],
         })
+    }
+
+    /// What keeps new partitions where somebody wished them. A node that is alone needs nothing.
+    pub(super) fn assignment_records<'a>(
+        &self,
+        topic_id: TopicId,
+        wishes: impl Iterator<Item = (i32, &'a [i32])>,
+    ) -> Vec<Bytes> {
+        let record =
+            |(partition, nodes)| assignment::encode(PartitionId { topic_id, partition }, nodes);
+        wishes.filter(|_| self.nodes.is_some()).map(record).collect()
     }
 
     /// The topic, its settings, then its partitions, so that a replay knows the settings when

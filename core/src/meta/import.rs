@@ -10,13 +10,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::assignment::PARTITION_CHANGE;
 use super::records::{MetaRecord, PartitionRecord, RegisterBroker};
 use super::unenforced::Unenforced;
 use super::{CLUSTER_ID_CONFIG, CONFIG_OF_BROKER, CONFIG_OF_TOPIC, SUPPORTED};
 use crate::codec::{Reader, RecordFault};
 use crate::types::{ProducerId, TopicId, TopicName};
 
-const PARTITION_CHANGE: u32 = 5;
 const BEGIN_TRANSACTION: u32 = 23;
 const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;

@@ -9,6 +9,7 @@
 //! * A block of producer ids is handed out once, in the life that planned it.
 
 mod alter;
+pub(crate) mod assignment;
 mod cluster;
 mod configs;
 mod create;

@@ -18,7 +18,7 @@ pub use self::figures::{
 use self::shared::Shared;
 use crate::access::Access;
 use crate::api::{self, Broker, Clients, Context};
-use crate::cluster::Contact;
+use crate::cluster::{Contact, Lag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::io::{ConnId, Input, Output};
 use crate::meta::Unenforced;
@@ -75,7 +75,7 @@ impl Node {
         );
         broker.now = now;
         if let Some(shared) = &mut self.shared {
-            match shared.takes(now, input) {
+            match shared.takes(broker, now, input) {
                 Some(input) => take(broker, input),
                 None => return,
             }
@@ -96,7 +96,7 @@ impl Node {
     /// When a [`Input::Tick`] is wanted, if at all.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        let shared = self.shared.as_ref().and_then(|shared| shared.next_timeout());
+        let shared = self.shared.as_ref().and_then(|shared| shared.membership.next_timeout());
         self.broker.next_timeout().into_iter().chain(shared).min()
     }
 
@@ -207,14 +207,21 @@ impl<'a> View<'a> {
     /// Everybody who is there, this node included; nobody where it is in no bucket, or not yet.
     #[must_use]
     pub fn members(&self) -> &'a [Contact] {
-        self.shared.map_or(&[], Shared::contacts)
+        self.shared.map_or(&[], |shared| shared.membership.contacts())
     }
 
     /// Whether this node keeps its logs in a bucket and is a member now, as far as it knows: others
     /// lead in its place when it is not.
     #[must_use]
     pub fn is_in_bucket(&self) -> bool {
-        self.shared.is_some_and(Shared::is_member)
+        let membership = self.shared.map(|shared| &shared.membership);
+        membership.is_some_and(|it| !it.is_out() && !it.is_cut_off(self.broker.now.at))
+    }
+
+    /// What waits for the bucket; nothing where there is none.
+    #[must_use]
+    pub fn lag(&self) -> Lag {
+        self.shared.map(|shared| shared.membership.lag()).unwrap_or_default()
     }
 
     /// Whether requests are served.

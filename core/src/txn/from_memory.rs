@@ -12,7 +12,9 @@ use alloc::vec;
 
 use super::shard::Pending;
 use super::under_way::Appending;
-use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, records};
+use super::{
+    MarkerToken, TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, records,
+};
 use crate::mark;
 
 impl TxnCoordinator {
@@ -21,9 +23,20 @@ impl TxnCoordinator {
         self.replaceable = true;
     }
 
+    /// Its answers leave the node only while, by the clocks, nobody can have replaced it. That is enough
+    /// for a verification, which only guards against batches that come late.
+    pub(crate) const fn answers_within_a_lease(&mut self) {
+        self.is_leased = true;
+    }
+
+    /// Whether the answer to a marker is still awaited.
+    pub(crate) fn owes(&self, token: MarkerToken) -> bool {
+        self.markers.contains_key(&token)
+    }
+
     /// Answers what memory says of a known id.
     pub(super) fn answer_known(&mut self, to: TxnReplyTo, id: &str, reply: TxnReply) {
-        if !self.replaceable {
+        if !self.replaceable || (self.is_leased && matches!(reply, TxnReply::Verify(_))) {
             return self.reply(to, reply);
         }
         let (partition, entry) = match self.known(id) {

@@ -174,6 +174,8 @@ pub struct TxnCoordinator {
     config: TxnConfig,
     /// Whether a partition may be another node's without this one having heard of it.
     replaceable: bool,
+    /// Whether its answers leave the node only while nobody can have replaced it.
+    is_leased: bool,
     shards: BTreeMap<i32, Shard>,
     pids: ProducerIds,
     effects: VecDeque<TxnEffect>,
@@ -194,6 +196,7 @@ impl TxnCoordinator {
         Self {
             config,
             replaceable: false,
+            is_leased: false,
             shards: BTreeMap::new(),
             pids: ProducerIds::default(),
             effects: VecDeque::new(),

@@ -3,11 +3,12 @@
 //! Creations have places of their own, since commits wait for them. No failure is final: the core tries
 //! again what it needs. Only a bucket that has never done anything and says why is given up.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use verdict_core::cluster::{BucketOp, BucketSilent, BucketTicket, ClusterInput};
@@ -33,6 +34,10 @@ pub(super) async fn run(
         let name = op.name();
         let places = if matches!(op, BucketOp::Create { .. }) { &creations } else { &others };
         let _place = places.acquire().await;
+        if let BucketOp::Create { data, .. } = &op {
+            let bytes = data.iter().map(|part| part.len() as u64).sum();
+            meters.bucket.sent_bytes.fetch_add(bytes, Relaxed);
+        }
         let began = Instant::now();
         let result = bucket.perform(op).await;
         meters.bucket.add(name, result.as_ref().ok(), began.elapsed());

@@ -1,8 +1,8 @@
 //! Requests to other members, each answered once: by its answer, or by what became of it.
 //!
-//! A member has a few connections to each other one, since a broker serves one request of a connection
-//! at a time, and a marker waits for the bucket. They stay open. Who is not reached is left alone
-//! for a while, so that nobody knocks at a dead member's door without a pause.
+//! A member has as many connections to each other one as it needs at once, since a broker serves one
+//! request of a connection at a time, and a marker waits for the bucket. They stay open. Who is not
+//! reached is left alone for a while, so that nobody knocks at a dead member's door without a pause.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,8 +20,9 @@ use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 use super::Among;
 use crate::client::{Client, ClientError};
 
-/// Connections to one member at most.
-const CONNECTIONS_MAX: usize = 8;
+/// Connections to one member at most: as many as the core has requests under way, and some for those
+/// that it has given up.
+const CONNECTIONS_MAX: usize = 96;
 /// Rest after a connection that failed; it doubles with each that follows.
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_DOUBLED_MAX: u32 = 4;

@@ -48,6 +48,8 @@ pub struct DataDir {
     root: PathBuf,
     /// Held: the system releases the lock when the file is closed, also after a kill.
     lock: File,
+    /// Nothing in it is read after a restart, so nothing is synced.
+    is_cache: bool,
 }
 
 impl DataDir {
@@ -82,7 +84,7 @@ impl DataDir {
         }
         let dir = Self::open(root)?;
         cache::begin(root, &dir.lock).map_err(unusable)?;
-        Ok(dir)
+        Ok(Self { is_cache: true, ..dir })
     }
 
     /// Creates the directory when it is absent, and locks it.
@@ -107,7 +109,7 @@ impl DataDir {
         // On NFS both kinds are one, and the first may be what is in the way of the second: that alone keeps
         // everybody out there.
         if kafkas()? || (lock.unlock().is_ok() && kafkas()?) {
-            Ok(Self { root: root.to_owned(), lock })
+            Ok(Self { root: root.to_owned(), lock, is_cache: false })
         } else {
             Err(DataDirError::Locked(root.to_owned()))
         }
@@ -199,7 +201,7 @@ impl DiskFiles {
     fn write(&self, path: &FilePath, at: u64, data: &[Bytes], sync: bool) -> io::Result<()> {
         let file = self.file(path, true)?;
         write_all_vectored_at(&file, data, at)?;
-        if sync { file.sync_data() } else { Ok(()) }
+        if sync && !self.dir.is_cache { file.sync_data() } else { Ok(()) }
     }
 
     /// A segment that an import linked is Apache Kafka's too: that keeps its bytes.
@@ -251,6 +253,8 @@ impl DiskFiles {
             FileOp::Write { path, position, data, sync, .. } => {
                 self.write(path, *position, data, *sync)?;
             }
+            FileOp::Sync { .. } | FileOp::SyncFolder { .. } | FileOp::SyncAll { .. }
+                if self.dir.is_cache => {}
             FileOp::Sync { path } => self.file(path, false)?.sync_data()?,
             FileOp::SyncFolder { folder } => {
                 File::open(self.place(folder.as_str())?)?.sync_all()?;

@@ -1,9 +1,10 @@
 //! What is counted of the operations on a bucket, and of the member that asks for them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use verdict_core::cluster::{BucketOutcome, Contact, NodeId};
+use verdict_core::cluster::{BucketOutcome, Contact, Lag, NodeId};
 
 use crate::histogram::Histogram;
 
@@ -17,6 +18,10 @@ pub(crate) const RESULTS: [&str; 4] = ["done", "exists", "absent", "silent"];
 pub(crate) struct BucketMeter {
     /// For each kind how long they took, and how many ended in which way.
     ops: [(Histogram, [AtomicU64; RESULTS.len()]); OPS.len()],
+    /// Bytes that were sent in creations, and that reads brought.
+    pub(crate) sent_bytes: AtomicU64,
+    pub(crate) read_bytes: AtomicU64,
+    lag: Mutex<Lag>,
     is_member: AtomicBool,
     /// How many members there are, and whether this one has the lowest id.
     members: AtomicUsize,
@@ -32,6 +37,9 @@ impl BucketMeter {
             Some(_) => 0,
             None => 3,
         };
+        if let Some(BucketOutcome::Bytes(bytes)) = outcome {
+            self.read_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        }
         let kind = OPS.iter().position(|name| *name == op);
         if let Some((times, results)) = kind.map(|kind| &self.ops[kind]) {
             times.add(took);
@@ -57,6 +65,15 @@ impl BucketMeter {
     pub(crate) fn members(&self) -> (usize, bool) {
         let members = self.members.load(Relaxed);
         (members.max(1), members == 0 || self.is_first.load(Relaxed))
+    }
+
+    pub(crate) fn set_lag(&self, lag: Lag) {
+        *self.lag.lock().unwrap_or_else(PoisonError::into_inner) = lag;
+    }
+
+    /// What waits for the bucket.
+    pub(crate) fn lag(&self) -> Lag {
+        *self.lag.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether it is one.

@@ -23,6 +23,8 @@ pub(super) fn append_all(broker: &mut Broker, context: &Context, produce: &mut D
             Err(PartResult::code(ErrorCode::InvalidRequiredAcks))
         } else if part.topic.is_internal() && !admin {
             Err(PartResult::code(ErrorCode::InvalidTopicException))
+        } else if broker.is_behind() {
+            Err(PartResult::message(ErrorCode::NotEnoughReplicas, "Too much waits for the bucket."))
         } else {
             append_part(broker, context.id, index, part)
         };

@@ -52,6 +52,11 @@ impl Rights<'_> {
 }
 
 impl Broker {
+    /// Whether a client may do what members do.
+    pub(crate) fn may_be_member(&self, conn: ConnId) -> bool {
+        self.rights(conn).is_none_or(|it| it.may(Operation::ClusterAction, Resource::CLUSTER))
+    }
+
     /// What the client of a connection may do; `None` if that is everything.
     pub(super) fn rights(&self, conn: ConnId) -> Option<Rights<'_>> {
         let authorizer = self.clients.authorizer.as_ref()?;

@@ -111,7 +111,8 @@ fn described(
             .map(|partition_index| {
                 let id = PartitionId { topic_id: topic.id, partition: partition_index };
                 let leader = broker.leader_of(id);
-                let nodes: Vec<i32> = leader.iter().map(|leader| leader.node).collect();
+                let (replica_nodes, isr_nodes) =
+                    leader.map(|leader| broker.replicas(id, leader.node)).unwrap_or_default();
                 let code =
                     if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
                 DescribeTopicPartitionsResponsePartition {
@@ -119,8 +120,8 @@ fn described(
                     partition_index,
                     leader_id: leader.map_or(-1, |leader| leader.node),
                     leader_epoch: leader.map_or(-1, |leader| leader.epoch),
-                    replica_nodes: nodes.clone(),
-                    isr_nodes: nodes,
+                    replica_nodes,
+                    isr_nodes,
                     eligible_leader_replicas: Some(Vec::new()),
                     last_known_elr: Some(Vec::new()),
                     ..Default::default()

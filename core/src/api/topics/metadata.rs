@@ -192,7 +192,8 @@ fn described_partition(
     topic_id: TopicId,
     partition: i32,
 ) -> MetadataResponsePartition {
-    let Some(leader) = broker.leader_of(PartitionId { topic_id, partition }) else {
+    let id = PartitionId { topic_id, partition };
+    let Some(leader) = broker.leader_of(id) else {
         return MetadataResponsePartition {
             error_code: ErrorCode::LeaderNotAvailable.code(),
             partition_index: partition,
@@ -200,12 +201,13 @@ fn described_partition(
             ..Default::default()
         };
     };
+    let (replica_nodes, isr_nodes) = broker.replicas(id, leader.node);
     MetadataResponsePartition {
         partition_index: partition,
         leader_id: leader.node,
         leader_epoch: leader.epoch,
-        replica_nodes: alloc::vec![leader.node],
-        isr_nodes: alloc::vec![leader.node],
+        replica_nodes,
+        isr_nodes,
         ..Default::default()
     }
 }

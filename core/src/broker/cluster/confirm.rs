@@ -30,7 +30,13 @@ impl<L: Listener> Broker<L> {
         let changed: Vec<_> =
             changes.iter().map(|change| (change.partition, change.epoch)).collect();
         let answer = changes.is_empty().then(Vec::new);
-        cluster.unconfirmed.push_back(Unconfirmed { id, changed, waiting, answer });
+        cluster.unconfirmed.push_back(Unconfirmed {
+            id,
+            changed,
+            waiting,
+            transactions: Vec::new(),
+            answer,
+        });
         if !changes.is_empty() {
             self.output(Output::Cluster(ClusterOutput::Confirm { id, changes }));
         }

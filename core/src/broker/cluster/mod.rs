@@ -9,11 +9,13 @@
 //!   that the next leader begins with.
 //! * Messages for machines elsewhere leave as Kafka's inter-broker requests ([`peers`]).
 
+mod ahead;
 mod confirm;
 mod import;
 mod metadata;
 mod peers;
 mod placement;
+mod requests;
 pub(super) mod state;
 
 use alloc::boxed::Box;
@@ -22,9 +24,7 @@ use alloc::vec::Vec;
 
 use super::after_turn::{AfterTurn, Failure};
 use super::{Broker, Listener, Notice};
-use crate::cluster::{
-    Change, ClusterInput, ClusterOutput, Leader, Member, NodeId, SharedChange, Told,
-};
+use crate::cluster::{Change, ClusterInput, ClusterOutput, SharedChange, Told};
 use crate::config::BrokerConfig;
 use crate::io::Output;
 use crate::mark;
@@ -48,6 +48,7 @@ impl<L: Listener> Broker<L> {
     pub(crate) fn in_bucket(config: BrokerConfig, clients: L) -> Self {
         let mut broker = Self::member(config, clients);
         broker.cluster.get_or_insert_default().is_in_bucket = true;
+        broker.txn.answers_within_a_lease();
         broker
     }
 
@@ -79,6 +80,19 @@ impl<L: Listener> Broker<L> {
             Told::Stored(all) => {
                 all.into_iter().for_each(|stored| self.stored(stored));
                 self.store.keep_within(self.config.verdict_bucket_cache_bytes);
+            }
+            Told::Fell => {
+                let imports = self.cluster.iter().flat_map(|cluster| cluster.imports.keys());
+                self.hear(Told::Lose(self.partitions.keys().chain(imports).copied().collect()));
+                self.give_up_requests(|_, _| true);
+            }
+            Told::InLine(id) => self.go_ahead(id),
+            Told::Assigned(id, nodes) => {
+                self.cluster.get_or_insert_default().assigned.insert(id, nodes);
+            }
+            Told::Aside(nodes) => {
+                self.cluster.get_or_insert_default().aside = nodes;
+                self.give_up_requests(|broker, to| !broker.reaches(to));
             }
             Told::Lose(ids) => ids.into_iter().for_each(|id| self.forget_leader(id)),
         }
@@ -120,36 +134,6 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Who leads a partition, as far as this node has heard.
-    pub(crate) fn leader_of(&self, id: PartitionId) -> Option<Leader> {
-        match &self.cluster {
-            Some(cluster) => cluster.leaders.get(&id).copied(),
-            None => Some(Leader { node: self.config.node_id, epoch: self.meta.leader_epoch() }),
-        }
-    }
-
-    /// Everybody who is there, this node included.
-    pub(crate) fn members(&self) -> Vec<Member> {
-        match &self.cluster {
-            Some(cluster) if !cluster.members.is_empty() => cluster.members.clone(),
-            _ => alloc::vec![self.itself()],
-        }
-    }
-
-    /// Where a node is found.
-    pub(crate) fn member_of(&self, id: NodeId) -> Option<Member> {
-        let known = self.cluster.as_ref().and_then(|cluster| cluster.member(id).cloned());
-        known.or_else(|| (id == self.config.node_id).then(|| self.itself()))
-    }
-
-    fn itself(&self) -> Member {
-        Member {
-            id: self.config.node_id,
-            host: self.config.advertised_host.clone(),
-            port: self.config.advertised_port,
-        }
-    }
-
     /// Gives up a partition because the disk takes no changes any more. A change that a disk only
     /// refuses is taken back instead: the next leader would meet the same full journal, and go as
     /// this one did, and the coordinator would move for ever.
@@ -171,6 +155,9 @@ impl<L: Listener> Broker<L> {
         if let Some(cluster) = &mut self.cluster {
             cluster.leaders.remove(&id);
             cluster.imports.remove(&id);
+            if !self.meta.has_partition(id) {
+                cluster.assigned.remove(&id);
+            }
         }
     }
 

@@ -9,14 +9,10 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated::add_partitions_to_txn_request::{
-    AddPartitionsToTxnRequestData, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
-};
-use kacrab_protocol::generated::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequestData,
-};
+use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
 use kacrab_protocol::generated::{AddPartitionsToTxnResponseData, WriteTxnMarkersResponseData};
 
+use super::requests::{MARKERS_V1, MARKERS_V2, markers_request, transaction};
 use super::state::{PeerMarker, PeerRequest};
 use crate::broker::{Broker, Listener, MarkerReply, Message, VerifyRequest};
 use crate::cluster::{ClusterOutput, NodeId, PeerError, PeerRequestId};
@@ -24,15 +20,13 @@ use crate::error::ErrorCode;
 use crate::io::Output;
 use crate::mark;
 use crate::txn::{MarkerToken, VerifyId};
-use crate::types::{Decision, TRANSACTION_STATE_TOPIC, TopicPartition};
+use crate::types::{TRANSACTION_STATE_TOPIC, TopicPartition};
 use crate::wire::{Request, Response};
 
 /// The version in which members add and verify partitions.
 const ADD_PARTITIONS: i16 = 5;
-/// WriteTxnMarkers with the transaction's version in it.
-const MARKERS_V2: i16 = 2;
-/// WriteTxnMarkers for members that do not know that.
-const MARKERS_V1: i16 = 1;
+/// Requests of one kind that are under way to one member. Each takes a connection.
+const UNDER_WAY_MAX: usize = 32;
 
 impl<L: Listener> Broker<L> {
     /// Sends a message to the member it is for; gives back what is for a machine here.
@@ -49,14 +43,34 @@ impl<L: Listener> Broker<L> {
         }
         match self.destination(&message) {
             Some(to) if to == self.config.node_id => Some(message),
-            Some(to) => {
+            Some(to) if self.reaches(to) => {
                 self.send_to_peer(to, message);
                 None
             }
-            None => {
+            _ => {
                 self.answer_unreachable(message, ErrorCode::CoordinatorNotAvailable);
                 None
             }
+        }
+    }
+
+    /// Whether it is worth asking a member.
+    pub(super) fn reaches(&self, to: NodeId) -> bool {
+        let mut aside = self.cluster.iter().flat_map(|cluster| &cluster.aside);
+        !aside.any(|node| [to, self.config.node_id].contains(node))
+    }
+
+    /// Whether a request to another member has not ended.
+    pub(crate) fn awaits(&self, id: PeerRequestId) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.peers.requests.contains_key(&id))
+    }
+
+    /// Waits no longer for the answers of some members.
+    pub(super) fn give_up_requests(&mut self, is_in_vain: impl Fn(&Self, NodeId) -> bool) {
+        let all = self.cluster.iter().flat_map(|cluster| &cluster.peers.requests);
+        let in_vain = all.filter(|(_, request)| is_in_vain(self, request.way().0));
+        for id in in_vain.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.peer_answered(id, Err(PeerError::Disconnected));
         }
     }
 
@@ -87,14 +101,19 @@ impl<L: Listener> Broker<L> {
     /// One request for the message and for what is queued behind it for the same member.
     fn send_to_peer(&mut self, to: NodeId, message: Message) {
         let marker = matches!(message, Message::WriteMarker { .. });
+        let way = self.cluster.as_mut().and_then(|own| own.peers.ways.get_mut(&(to, marker)));
+        if let Some((UNDER_WAY_MAX.., waiting)) = way {
+            return waiting.push(message);
+        }
         let mut batch = alloc::vec![message];
         let queued = core::mem::take(&mut self.messages);
         for other in queued {
-            let same =
-                matches!(other, Message::WriteMarker { reply: MarkerReply::Coordinator(_), .. })
-                    == marker
-                    && !matches!(other, Message::Verified { .. } | Message::MarkerWritten { .. })
-                    && self.destination(&other) == Some(to);
+            let is_of_kind = match other {
+                Message::WriteMarker { reply: MarkerReply::Coordinator(_), .. } => marker,
+                Message::Verify(_) => !marker,
+                _ => false,
+            };
+            let same = is_of_kind && self.destination(&other) == Some(to);
             if same {
                 mark!(PeerRequestBatched);
                 batch.push(other);
@@ -126,13 +145,14 @@ impl<L: Listener> Broker<L> {
         let transactions = verifications.into_iter().map(transaction).collect();
         let data = AddPartitionsToTxnRequestData { transactions, ..Default::default() };
         let request = Request::AddPartitionsToTxn(data);
-        self.send_request(to, ADD_PARTITIONS, request, PeerRequest::Verifications(ids));
+        self.send_request(to, ADD_PARTITIONS, request, PeerRequest::Verifications { to, ids });
     }
 
     fn send_request(&mut self, to: NodeId, version: i16, request: Request, what: PeerRequest) {
         let Some(cluster) = &mut self.cluster else { return };
         let id = PeerRequestId(cluster.peers.next);
         cluster.peers.next += 1;
+        cluster.peers.ways.entry(what.way()).or_default().0 += 1;
         cluster.peers.requests.insert(id, what);
         let request = Box::new(request);
         self.output(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
@@ -141,7 +161,20 @@ impl<L: Listener> Broker<L> {
     /// A request to another member has ended.
     pub(super) fn peer_answered(&mut self, id: PeerRequestId, result: Result<Response, PeerError>) {
         let Some(cluster) = &mut self.cluster else { return };
-        match (cluster.peers.requests.remove(&id), result) {
+        let request = cluster.peers.requests.remove(&id);
+        if let Some((under_way, waiting)) =
+            request.as_ref().and_then(|request| cluster.peers.ways.get_mut(&request.way()))
+        {
+            *under_way -= 1;
+            // A marker that nobody owes any more would be a late one.
+            self.messages.extend(waiting.drain(..).filter(|message| match message {
+                Message::WriteMarker { reply: MarkerReply::Coordinator(token), .. } => {
+                    self.txn.owes(*token)
+                }
+                _ => true,
+            }));
+        }
+        match (request, result) {
             (Some(PeerRequest::Markers { to, markers }), Err(PeerError::UnsupportedVersion))
                 if cluster.peers.without_markers_v2.insert(to) =>
             {
@@ -158,10 +191,13 @@ impl<L: Listener> Broker<L> {
                     self.marker_written(one.token, Err(ErrorCode::NetworkException));
                 }
             }
-            (Some(PeerRequest::Verifications(ids)), Ok(Response::AddPartitionsToTxn(data))) => {
+            (
+                Some(PeerRequest::Verifications { ids, .. }),
+                Ok(Response::AddPartitionsToTxn(data)),
+            ) => {
                 self.verifications_answered(ids, &data);
             }
-            (Some(PeerRequest::Verifications(ids)), _) => {
+            (Some(PeerRequest::Verifications { ids, .. }), _) => {
                 mark!(VerifyUnanswered);
                 for (verify, _) in ids {
                     let whole = ErrorCode::NetworkException;
@@ -205,12 +241,12 @@ impl<L: Listener> Broker<L> {
         ids: Vec<(VerifyId, KafkaString)>,
         data: &AddPartitionsToTxnResponseData,
     ) {
+        // Two may be of one transactional id: each has its own answer, in order.
+        let mut answers: Vec<_> = data.results_by_transaction.iter().collect();
         for (verify, transactional_id) in ids {
             let mut whole = ErrorCode::from(data.error_code);
-            let of_id = data
-                .results_by_transaction
-                .iter()
-                .find(|result| result.transactional_id == transactional_id);
+            let at = answers.iter().position(|result| result.transactional_id == transactional_id);
+            let of_id = at.map(|at| answers.remove(at));
             if of_id.is_none() && whole == ErrorCode::None {
                 whole = ErrorCode::UnknownServerError;
             }
@@ -240,98 +276,5 @@ fn verification_of(message: Message) -> Option<VerifyRequest> {
     match message {
         Message::Verify(asked) => Some(asked),
         _ => None,
-    }
-}
-
-fn transaction(asked: VerifyRequest) -> AddPartitionsToTxnTransaction {
-    AddPartitionsToTxnTransaction {
-        transactional_id: asked.transactional_id.into(),
-        producer_id: asked.producer_id,
-        producer_epoch: asked.producer_epoch,
-        verify_only: !asked.add,
-        topics: by_topic(&asked.partitions)
-            .into_iter()
-            .map(|(name, partitions)| AddPartitionsToTxnTopic {
-                name,
-                partitions,
-                ..Default::default()
-            })
-            .collect(),
-        ..Default::default()
-    }
-}
-
-fn markers_request(markers: &[PeerMarker], version: i16) -> WriteTxnMarkersRequestData {
-    let markers = markers.iter().map(|PeerMarker { to, marker, .. }| WritableTxnMarker {
-        producer_id: marker.producer_id,
-        producer_epoch: marker.producer_epoch,
-        transaction_result: marker.decision == Decision::Commit,
-        coordinator_epoch: marker.coordinator_epoch,
-        transaction_version: if version >= MARKERS_V2 { marker.transaction_version } else { 0 },
-        topics: alloc::vec![WritableTxnMarkerTopic {
-            name: to.topic.to_kafka(),
-            partition_indexes: alloc::vec![to.partition],
-            ..Default::default()
-        }],
-        ..Default::default()
-    });
-    WriteTxnMarkersRequestData { markers: markers.collect(), ..Default::default() }
-}
-
-fn by_topic(partitions: &[TopicPartition]) -> Vec<(KafkaString, Vec<i32>)> {
-    let mut topics: BTreeMap<_, Vec<i32>> = BTreeMap::new();
-    for to in partitions {
-        topics.entry(to.topic.clone()).or_default().push(to.partition);
-    }
-    topics.into_iter().map(|(name, partitions)| (name.to_kafka(), partitions)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::Marker;
-
-    #[test]
-    fn a_marker_for_another_member_says_of_which_version_its_transaction_is_if_that_can_be_said() {
-        let marker = Marker {
-            producer_id: 7,
-            producer_epoch: 3,
-            decision: Decision::Commit,
-            coordinator_epoch: 5,
-            transaction_version: 2,
-        };
-        let abort = Marker { decision: Decision::Abort, ..marker };
-        let markers = [marker, abort].map(|marker| PeerMarker {
-            token: MarkerToken(1),
-            to: TopicPartition::new("t", 4),
-            marker,
-        });
-        for (version, transaction_version) in [(MARKERS_V2, 2), (MARKERS_V1, 0)] {
-            let request = markers_request(&markers, version);
-            for (one, commits) in request.markers.iter().zip([true, false]) {
-                assert_eq!((one.producer_id, one.producer_epoch), (7, 3));
-                assert_eq!((one.coordinator_epoch, one.transaction_result), (5, commits));
-                assert_eq!(one.transaction_version, transaction_version);
-                assert_eq!(one.topics[0].partition_indexes, [4]);
-            }
-            assert_eq!(request.markers.len(), 2);
-        }
-    }
-
-    #[test]
-    fn a_question_that_adds_nothing_only_verifies() {
-        for add in [false, true] {
-            let asked = transaction(VerifyRequest {
-                verify: VerifyId(1),
-                transactional_id: "x".into(),
-                producer_id: 7,
-                producer_epoch: 3,
-                partitions: ["t", "u"].map(|topic| TopicPartition::new(topic, 1)).to_vec(),
-                add,
-            });
-            assert_eq!(asked.verify_only, !add);
-            assert_eq!((asked.producer_id, asked.producer_epoch), (7, 3));
-            assert_eq!(asked.topics.len(), 2);
-        }
     }
 }

@@ -1,12 +1,14 @@
 //! What a member of a cluster knows beyond a sole node.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 
 use super::metadata::Proposal;
 use crate::broker::after_turn::AfterTurn;
+use crate::broker::message::Message;
 use crate::cluster::{
     ConfirmId, Earlier, Lead, Leader, Member, NodeId, PeerRequestId, SharedChange, Stored,
 };
@@ -23,6 +25,10 @@ pub(in crate::broker) struct Cluster {
     pub(super) members: Vec<Member>,
     /// The newest leader known of each partition.
     pub(super) leaders: BTreeMap<PartitionId, Leader>,
+    /// The nodes that operators want partitions on.
+    pub(super) assigned: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// Members that do not reach the others.
+    pub(super) aside: Vec<NodeId>,
     pub(super) imports: BTreeMap<PartitionId, Import>,
     /// Imports that wait for their turn, and those that write, with their bytes. Both may name some
     /// that are over.
@@ -34,6 +40,10 @@ pub(in crate::broker) struct Cluster {
     pub(super) closed_changes: VecDeque<(TurnId, Vec<SharedChange>)>,
     pub(super) unconfirmed: VecDeque<Unconfirmed>,
     pub(super) next_confirm: u64,
+    /// The newest turn that the transaction coordinator has gone ahead of.
+    pub(super) ahead_of: Option<ConfirmId>,
+    /// Too much waits for the bucket.
+    pub(super) is_behind: bool,
     /// Changes of the metadata that were asked for, oldest first.
     pub(super) proposals: Vec<Proposal>,
     pub(super) next_proposal: u64,
@@ -76,6 +86,8 @@ pub(super) struct Unconfirmed {
     /// The changed partitions, with the epoch of the change.
     pub(super) changed: Vec<(PartitionId, i32)>,
     pub(super) waiting: Vec<AfterTurn>,
+    /// The transactional ids whose changes the coordinator has gone ahead of.
+    pub(super) transactions: Vec<Arc<str>>,
     /// The refused partitions, once the answer is there.
     pub(super) answer: Option<Vec<PartitionId>>,
 }
@@ -118,6 +130,8 @@ pub(super) enum ImportStep {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peers {
     pub(super) requests: BTreeMap<PeerRequestId, PeerRequest>,
+    /// How many of them each way has, and what waits until it has fewer.
+    pub(super) ways: BTreeMap<Way, (usize, Vec<Message>)>,
     pub(super) next: u64,
     /// Members that do not know WriteTxnMarkers v2, as long as the connection lasts.
     pub(super) without_markers_v2: BTreeSet<NodeId>,
@@ -127,8 +141,21 @@ pub(super) struct Peers {
 #[derive(Clone, Debug)]
 pub(super) enum PeerRequest {
     Markers { to: NodeId, markers: Vec<PeerMarker> },
-    Verifications(Vec<(VerifyId, KafkaString)>),
+    Verifications { to: NodeId, ids: Vec<(VerifyId, KafkaString)> },
 }
+
+impl PeerRequest {
+    pub(super) const fn way(&self) -> Way {
+        match self {
+            Self::Markers { to, .. } => (*to, true),
+            Self::Verifications { to, .. } => (*to, false),
+        }
+    }
+}
+
+/// A member, and whether it is markers that go there. Verifications may wait for markers, so they must
+/// not stand in their way.
+pub(super) type Way = (NodeId, bool);
 
 /// A marker for another member's partition.
 #[derive(Clone, Debug)]

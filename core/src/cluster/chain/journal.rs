@@ -1,7 +1,7 @@
 //! The chain that one life of a member writes: turns in, numbered objects out.
 //!
 //! * What comes while an object is on its way waits for the next one, so a hundred clients share it.
-//!   Several may be on their way.
+//!   Several may be on their way, evenly apart.
 //! * A number counts once all below it exist. Only then are its turns committed.
 //! * Another's object at a number of ours is a seal: from there on nothing of this life ever counts.
 
@@ -20,6 +20,12 @@ use crate::types::PartitionId;
 const FLYING_MAX: usize = 4;
 /// Objects that are not committed at most: so many may lie behind a seal.
 pub(crate) const UNCOMMITTED_MAX: usize = 16;
+/// A turn waits this part of the time that an object takes for those that come with it.
+const GATHERING_PART: u64 = 16;
+/// How long it waits for what the node is about to add, in ms.
+const FOLLOWING_MS: u64 = 1;
+/// One slow object must not make those after it wait for long.
+const TAKES_MS_MAX: u64 = 200;
 /// A larger object waits for nothing.
 const OBJECT_BYTES: usize = 1 << 20;
 
@@ -41,6 +47,8 @@ struct Flight {
     /// When it is tried again.
     again_at: Option<Timestamp>,
     landed: bool,
+    /// Bytes of its changes, and since when they wait.
+    waiting: (usize, Timestamp),
     turns: Vec<Turn>,
 }
 
@@ -66,11 +74,21 @@ pub(crate) struct Journal {
     /// When the newest of the committed objects was begun: nobody has sealed the journal before a
     /// lease has passed since.
     proven_at: Option<Timestamp>,
+    /// What was begun before proves nothing.
+    doubted_at: Timestamp,
+    /// The next object does not wait for a turn.
+    wants_proof: bool,
+    /// When the last object was committed, or the life began.
+    grown_at: Timestamp,
+    /// How long objects have taken lately, in microseconds.
+    takes_us: u64,
+    /// The node has made turns that it is yet to add.
+    pub(crate) expects_more: bool,
     sealed_at: Option<u64>,
 }
 
 impl Journal {
-    pub(crate) fn new(life: Life, linger_ms: u64) -> Self {
+    pub(crate) fn new(now: Timestamp, life: Life, linger_ms: u64) -> Self {
         Self {
             life,
             linger_ms,
@@ -79,6 +97,11 @@ impl Journal {
             next: 0,
             last_begun: Timestamp::default(),
             proven_at: None,
+            doubted_at: now,
+            wants_proof: true,
+            grown_at: now,
+            takes_us: 0,
+            expects_more: false,
             sealed_at: None,
         }
     }
@@ -92,8 +115,25 @@ impl Journal {
         self.sealed_at
     }
 
-    pub(crate) const fn proven_at(&self) -> Option<Timestamp> {
-        self.proven_at
+    pub(crate) fn proven_at(&self) -> Option<Timestamp> {
+        self.proven_at.filter(|at| *at >= self.doubted_at)
+    }
+
+    /// More time may have passed than the clock says.
+    pub(crate) const fn doubt(&mut self, now: Timestamp) {
+        (self.doubted_at, self.wants_proof) = (now, true);
+    }
+
+    pub(crate) const fn grown_at(&self) -> Timestamp {
+        self.grown_at
+    }
+
+    /// Bytes that are not committed, and since when the oldest of them, or a beat, waits.
+    pub(crate) fn waiting(&self) -> Option<(u64, Timestamp)> {
+        let open = (!self.is_cut()).then_some((self.open.bytes, self.open.since));
+        let all = self.flying.values().map(|flight| flight.waiting).chain(open);
+        let (bytes, since) = all.reduce(|(sum, since), (bytes, _)| (sum + bytes, since))?;
+        Some((bytes as u64, since))
     }
 
     /// All numbers below it exist.
@@ -165,7 +205,8 @@ impl Journal {
         if self.begins_at(beat_ms)? > now {
             return None;
         }
-        let Open { turns, changes, .. } = core::mem::take(&mut self.open);
+        let Open { turns, changes, bytes, since } = core::mem::take(&mut self.open);
+        let waiting = (bytes, if turns.is_empty() { now } else { since });
         let number = self.next;
         self.next += 1;
         let creation = Creation::new(
@@ -174,9 +215,9 @@ impl Journal {
             changes::encode(&changes),
         );
         let op = creation.op();
-        let flight = Flight { creation, begun: now, again_at: None, landed: false, turns };
+        let flight = Flight { creation, begun: now, again_at: None, landed: false, waiting, turns };
         self.flying.insert(number, flight);
-        self.last_begun = now;
+        (self.last_begun, self.wants_proof) = (now, false);
         Some((number, op))
     }
 
@@ -186,13 +227,19 @@ impl Journal {
         if landing >= FLYING_MAX || self.flying.len() >= UNCOMMITTED_MAX {
             return None;
         }
-        Some(if self.open.turns.is_empty() {
-            self.last_begun.after_ms(beat_ms)
-        } else if landing == 0 || self.open.bytes >= OBJECT_BYTES {
-            self.open.since
-        } else {
-            self.open.since.after_ms(self.linger_ms)
-        })
+        if self.wants_proof || self.open.bytes >= OBJECT_BYTES {
+            return Some(Timestamp::default());
+        }
+        let beat_at = self.last_begun.after_ms(beat_ms);
+        if self.open.turns.is_empty() {
+            return Some(beat_at);
+        }
+        // In whole ms, as timers are: for a fast bucket nothing waits at all.
+        let takes_ms = self.takes_us / 1_000;
+        let apart_ms = if landing == 0 { 0 } else { takes_ms / FLYING_MAX as u64 };
+        let following_ms = if self.expects_more { FOLLOWING_MS } else { 0 };
+        let gathered_at = self.open.since.after_ms((takes_ms / GATHERING_PART).max(following_ms));
+        Some(self.last_begun.after_ms(apart_ms.max(self.linger_ms)).max(gathered_at).min(beat_at))
     }
 
     pub(crate) fn next_timeout(&self, beat_ms: u64) -> Option<Timestamp> {
@@ -215,7 +262,11 @@ impl Journal {
         match flight.creation.answered(now, result) {
             Next::Op(op) => return (Some(op), Vec::new()),
             Next::Later(at) => flight.again_at = Some(at),
-            Next::Own => flight.landed = true,
+            Next::Own => {
+                flight.landed = true;
+                let took_us = now.0.saturating_sub(flight.begun.0).min(TAKES_MS_MAX * 1_000);
+                self.takes_us = (3 * self.takes_us + took_us) / 4;
+            }
             Next::Others(_) => {
                 let first = self.sealed_at.map_or(number, |at| at.min(number));
                 self.sealed_at = Some(first);
@@ -225,6 +276,7 @@ impl Journal {
         while let Some(first) = self.flying.first_entry().filter(|first| first.get().landed) {
             let flight = first.remove();
             self.proven_at = self.proven_at.max(Some(flight.begun));
+            self.grown_at = now;
             committed.extend(flight.turns);
         }
         (None, committed)
@@ -239,7 +291,7 @@ mod tests {
     const BEAT_MS: u64 = 1_000;
 
     fn journal() -> Journal {
-        Journal::new(Life(3), 5)
+        Journal::new(Timestamp(0), Life(3), 0)
     }
 
     fn add(journal: &mut Journal, at: u64, id: u64) {
@@ -258,7 +310,7 @@ mod tests {
 
     #[test]
     fn what_comes_while_an_object_is_on_its_way_shares_the_next_one() {
-        let mut journal = journal();
+        let mut journal = Journal { takes_us: 12_000, ..journal() };
         add(&mut journal, 1, 1);
         assert_eq!(begin(&mut journal, 1), Some(0));
         add(&mut journal, 2, 2);
@@ -267,6 +319,15 @@ mod tests {
         assert_eq!(land(&mut journal, 0), [1]);
         assert_eq!(begin(&mut journal, 4), Some(1), "nothing is on its way any more");
         assert_eq!(land(&mut journal, 1), [2, 3]);
+    }
+
+    #[test]
+    fn objects_are_as_far_apart_as_the_operator_wants_however_fast_the_bucket_is() {
+        let mut journal = Journal::new(Timestamp(0), Life(3), 50);
+        assert_eq!(begin(&mut journal, 0), Some(0));
+        land(&mut journal, 0);
+        add(&mut journal, 10, 1);
+        assert_eq!(journal.next_timeout(BEAT_MS), Some(Timestamp(50_000)));
     }
 
     #[test]
@@ -304,9 +365,10 @@ mod tests {
     #[test]
     fn an_idle_journal_grows_and_silence_is_followed_by_another_try() {
         let mut journal = journal();
+        assert_eq!(begin(&mut journal, 0), Some(0), "nothing is answered before the first");
         assert_eq!(begin(&mut journal, 1), None);
         assert_eq!(journal.next_timeout(BEAT_MS), Some(Timestamp(BEAT_MS * 1_000)));
-        assert_eq!(begin(&mut journal, BEAT_MS * 1_000), Some(0));
+        assert_eq!(begin(&mut journal, BEAT_MS * 1_000), Some(1));
         journal.answered(Timestamp(0), 0, Err(BucketSilent));
         assert_eq!(begin(&mut journal, 1 << 30), Some(0), "the same");
     }

@@ -19,6 +19,8 @@ use crate::time::Timestamp;
 /// What is found out next.
 #[derive(Clone, Debug)]
 enum Step {
+    /// Is the next number there? That costs a twelfth of a list. `true` when the one before just was.
+    Probing(bool),
     /// Which numbers are there?
     Looking,
     /// Is the last one a seal? Its writer may not have lived to say so, and there is one for each life.
@@ -39,7 +41,11 @@ pub(crate) struct Watch {
     life: Life,
     /// How long it may be silent, 0 for one whose process is gone.
     patience_ms: u64,
-    beat_ms: u64,
+    /// How often it is looked at. Its silence may be so much older than is known.
+    pub(crate) look_ms: u64,
+    /// When the next number was last missing, and a time after which it has written something.
+    missed_at: Timestamp,
+    alive_at: Timestamp,
     /// The first number that was missing when it was last looked at, and since when.
     end: u64,
     since: Option<Timestamp>,
@@ -55,7 +61,9 @@ impl Watch {
         Self {
             life,
             patience_ms: lease_ms + lease_ms / 10,
-            beat_ms: (lease_ms / 3).max(1),
+            look_ms: (lease_ms / 3).max(1),
+            missed_at: Timestamp::default(),
+            alive_at: Timestamp::default(),
             end: 0,
             since: None,
             step: Step::Looking,
@@ -70,6 +78,10 @@ impl Watch {
         Self { patience_ms: 0, ..Self::new(life, 0) }
     }
 
+    pub(crate) const fn alive_at(&self) -> Timestamp {
+        self.alive_at
+    }
+
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         (!self.is_waiting && !matches!(self.step, Step::Over)).then_some(self.next_at)
     }
@@ -81,6 +93,7 @@ impl Watch {
         }
         let op = match &self.step {
             Step::Looking | Step::Judging => BucketOp::List { folder: keys::life(self.life) },
+            Step::Probing(_) => BucketOp::look_for(keys::journal(self.life, self.end)),
             Step::Peeking => BucketOp::Get { key: keys::journal(self.life, self.end - 1) },
             Step::Sealing(seal) => seal.op(),
             Step::Voiding => BucketOp::Delete { key: keys::journal(self.life, self.end) },
@@ -92,8 +105,17 @@ impl Watch {
 
     /// It has written something: all begins anew.
     fn grew(&mut self, now: Timestamp, end: u64) {
-        (self.end, self.since, self.step) = (end, Some(now), Step::Looking);
-        self.next_at = now.after_ms(self.beat_ms);
+        let is_busy = self.patience_ms == 0 || end != self.end + 1;
+        self.step = if is_busy { Step::Looking } else { Step::Probing(false) };
+        (self.end, self.since, self.alive_at) = (end, Some(now), self.missed_at);
+        self.next_at = now.after_ms(self.look_ms);
+    }
+
+    /// It has not: it is looked at again, and at last by a list.
+    fn wait(&mut self, now: Timestamp) {
+        let over = self.since.unwrap_or(now).after_ms(self.patience_ms);
+        (self.missed_at, self.next_at) = (now, now.after_ms(self.look_ms).min(over));
+        self.step = if self.next_at < over { Step::Probing(false) } else { Step::Looking };
     }
 
     /// Takes the answer to the last operation; where the life was sealed, if it was. `writer` and
@@ -127,8 +149,15 @@ impl Watch {
         };
         self.pause = Pause::default();
         match (&self.step, outcome) {
+            (Step::Probing(_), BucketOutcome::Absent) => self.wait(now),
+            (Step::Probing(false), _) => {
+                self.grew(now, self.end + 1);
+                (self.step, self.next_at) = (Step::Probing(true), now);
+            }
+            (Step::Probing(true), _) => self.step = Step::Looking,
             (Step::Looking, BucketOutcome::Keys(names)) => {
                 self.looked(now, Found::read(self.life, &names).end, (writer, nonce));
+                self.missed_at = now;
             }
             (Step::Peeking, BucketOutcome::Bytes(bytes)) if is_seal(&bytes) => {
                 self.end -= 1;
@@ -154,10 +183,8 @@ impl Watch {
             let Some(since) = self.since.filter(|_| end == self.end) else {
                 return self.grew(now, end);
             };
-            let over = since.after_ms(self.patience_ms);
-            if over > now {
-                self.next_at = now.after_ms(self.beat_ms).min(over);
-                return;
+            if since.after_ms(self.patience_ms) > now {
+                return self.wait(now);
             }
         }
         self.end = end;

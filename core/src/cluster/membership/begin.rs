@@ -158,8 +158,8 @@ impl Membership {
         };
         mark!(MemberJoined);
         self.phase = Phase::Member;
-        self.journal = Some(Journal::new(life, self.config.linger_ms));
-        self.tell_all();
+        self.journal = Some(Journal::new(now, life, self.config.linger_ms));
+        self.tell_all(now);
         self.members_changed(now);
     }
 
@@ -168,6 +168,11 @@ impl Membership {
         let Some(mut journal) = self.journal.take() else { return };
         mark!(MemberSealed);
         let life = journal.life();
+        if !self.phase.is_leaving() {
+            tracing::warn!("this member was silent for too long, and others lead in its place");
+        }
+        self.said.retain(|said| !matches!(said, Said::News(Told::Lead(..) | Told::InLine(_))));
+        self.said.push_front(Said::News(Told::Fell));
         let lost = journal.give_up().into_iter().map(|turn| {
             let Turn { id, mut fenced, changed } = turn;
             fenced.extend(changed);
@@ -185,8 +190,7 @@ impl Membership {
         self.takeovers.clear();
         self.watches.clear();
         self.rewriting = Default::default();
-        self.leaving = None;
-        self.later.clear();
+        self.handover = Default::default();
         if !self.phase.is_leaving() {
             self.is_replaced = self.state.members().contains_key(&self.config.member.id)
                 && !self.state.lives(life);

@@ -14,6 +14,11 @@
 
 mod ahead;
 mod begin;
+mod config;
+mod greeting;
+mod handover;
+mod leading;
+mod lease;
 mod news;
 mod ops;
 mod purpose;
@@ -29,6 +34,9 @@ use bytes::Bytes;
 
 use self::ahead::Ahead;
 use self::begin::Phase;
+pub(crate) use self::config::MembershipConfig;
+use self::greeting::Greetings;
+use self::handover::Handover;
 use self::purpose::{Errand, Purpose};
 use self::rewriting::Rewriting;
 use self::sweeping::Sweep;
@@ -41,7 +49,6 @@ use crate::cluster::chain::watch::Watch;
 use crate::cluster::errands::Errands;
 use crate::cluster::logs::image::{Led, Logs};
 use crate::cluster::logs::reads::Reads;
-use crate::cluster::logs::rules::Rules;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::Entry;
 use crate::cluster::metadata::state::State;
@@ -51,32 +58,22 @@ use crate::cluster::{
     ClusterInput, ClusterOutput, ConfirmId, Contact, Life, NodeId, Pause, SharedChange, Told,
 };
 use crate::ids::IdSource;
+use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
-use crate::types::PartitionId;
 
 /// Producer ids that a member gets at once.
 const PRODUCER_IDS: i64 = 1_000;
 /// How many others a member watches: as many may end at once without making anybody wait longer.
 const WATCHED_MAX: usize = 3;
 
-/// What a member has to know to join.
-#[derive(Clone, Debug)]
-pub(crate) struct MembershipConfig {
-    /// Itself.
-    pub(crate) member: Contact,
-    /// Whoever writes nothing for so long may be sealed.
-    pub(crate) lease_ms: u64,
-    /// How long a turn waits for others while an object is on its way.
-    pub(crate) linger_ms: u64,
-    /// How often is looked for news of the metadata.
-    pub(crate) poll_ms: u64,
-    /// How often its logs are looked at for what is to be compacted or deleted.
-    pub(crate) upkeep_ms: u64,
-    pub(crate) rules: Rules,
-    /// 128 bits that differ in each life.
-    pub(crate) entropy: u128,
-    /// The records that a new cluster begins with.
-    pub(crate) founding: Vec<Bytes>,
+/// What a member's part in the cluster sees of its node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeState<'a> {
+    pub(crate) open: &'a Open,
+    /// It has made turns that it is about to ask to be committed.
+    pub(crate) has_more: bool,
+    /// It was told to lead partitions, and does not yet.
+    pub(crate) is_importing: bool,
 }
 
 /// What a member's part in the cluster leads to.
@@ -90,18 +87,12 @@ pub(crate) enum Said {
     Job(u64, Job),
     /// A read of a segment that is in the bucket has ended; `None` if that is gone.
     Read(u64, Option<Bytes>),
+    /// A greeting with this number goes to a member.
+    Greeting(u64, NodeId),
+    /// Another member's is answered.
+    GreetedBack(RequestId),
     /// Something that people have to know.
     Fault(String),
-}
-
-/// Partitions that are being handed over.
-#[derive(Clone, Debug)]
-struct Leaving {
-    to: BTreeMap<PartitionId, NodeId>,
-    /// All that was said of them lies below this number of the journal.
-    end: u64,
-    /// The metadata are asked to say so.
-    is_asked: bool,
 }
 
 /// A member's part in the cluster.
@@ -125,11 +116,10 @@ pub(crate) struct Membership {
     reads: Reads,
     sweep: Sweep,
     watches: BTreeMap<Life, Watch>,
-    leaving: Option<Leaving>,
-    /// What is to be handed over after that.
-    later: BTreeMap<PartitionId, NodeId>,
-    /// When to look whether others lead less.
-    balance_at: Option<Timestamp>,
+    handover: Handover,
+    greetings: Greetings,
+    /// The clocks, as of the last input.
+    now: Now,
     /// The life that this process asked to begin.
     asked: Option<Life>,
     /// When what the phase does is to be tried again.
@@ -163,9 +153,9 @@ impl Membership {
             reads: Reads::new(config.rules.checkpoint_bytes),
             sweep: Sweep::default(),
             watches: BTreeMap::new(),
-            leaving: None,
-            later: BTreeMap::new(),
-            balance_at: None,
+            handover: Handover::default(),
+            greetings: Greetings::default(),
+            now: Now::default(),
             asked: None,
             again_at: Timestamp::default(),
             pause: Pause::default(),
@@ -179,10 +169,9 @@ impl Membership {
     }
 
     /// What follows from the last input.
-    pub(crate) fn poll(&mut self, Now { at: now, wall_ms }: Now, open: &Open) -> Option<Said> {
-        self.config.rules.now_ms = wall_ms;
+    pub(crate) fn poll(&mut self, now: Timestamp, node: NodeState<'_>) -> Option<Said> {
         if self.said.is_empty() {
-            self.go_on(now, open);
+            self.go_on(now, node);
         }
         self.said.pop_front()
     }
@@ -192,22 +181,9 @@ impl Membership {
         &self.contacts
     }
 
-    /// Until when nobody can have sealed this life, whatever the clocks of others say.
-    fn leased_until(&self) -> Option<Timestamp> {
-        let proven_at = self.journal.as_ref()?.proven_at()?;
-        Some(proven_at.after_ms(self.config.lease_ms))
-    }
-
-    /// Whether an answer that rests on what was known at `known_at` may leave.
-    pub(crate) fn may_answer(&self, now: Timestamp, known_at: Timestamp) -> bool {
-        let proven_at = self.journal.as_ref().and_then(Journal::proven_at);
-        self.leased_until().is_some_and(|until| now < until)
-            || proven_at.is_some_and(|proven_at| proven_at >= known_at)
-    }
-
-    /// Whether such answers never will.
-    pub(crate) const fn is_out(&self) -> bool {
-        self.journal.is_none()
+    /// The number behind the metadata that it has read.
+    pub(crate) const fn metadata_end(&self) -> u64 {
+        self.state.next()
     }
 
     /// The node asks for something.
@@ -221,7 +197,7 @@ impl Membership {
             ClusterOutput::WantProducerIds => {
                 self.metadata.wish(Entry::ProducerIds { count: PRODUCER_IDS });
             }
-            ClusterOutput::Resigned { partition, .. } => self.resigned(partition),
+            ClusterOutput::Resigned { partition, epoch } => self.resigned(partition, epoch),
             output @ (ClusterOutput::Request { .. } | ClusterOutput::Bucket { .. }) => {
                 return Some(output);
             }
@@ -247,7 +223,12 @@ impl Membership {
             if let Some(image) = self.logs.get_mut(&(change.partition, change.epoch)) {
                 image.change(&change.what);
             }
-            self.upkeep.grown_bytes += changes::size_of(change) as u64;
+            let bytes = changes::size_of(change) as u64;
+            self.upkeep.grown_bytes += bytes;
+            self.handover.count(change.partition, bytes);
+        }
+        if turn.fenced.is_empty() {
+            self.said.push_back(Said::News(Told::InLine(id)));
         }
         journal.add(now, turn, changes);
     }
@@ -261,36 +242,12 @@ impl Membership {
 
     /// Whether this life may say something of a partition at an epoch.
     fn leads(&self, (id, epoch): Led) -> bool {
-        let is_leaving = self.leaving.as_ref().is_some_and(|leaving| leaving.to.contains_key(&id));
         let placed = self.state.partitions().get(&id);
-        !is_leaving
+        !self.handover.has(id)
             && !self.phase.is_leaving()
             && self.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_none())
             && placed
                 .is_some_and(|it| (it.leader, it.epoch) == (Some(self.config.member.id), epoch))
-    }
-
-    /// The node cannot write a partition to its disk any more: another member may, or this one from
-    /// the front.
-    fn resigned(&mut self, id: PartitionId) {
-        let own = self.config.member.id;
-        let other = self.state.members().keys().find(|node| **node != own);
-        let to = other.copied().unwrap_or(own);
-        self.hand_over(BTreeMap::from([(id, to)]));
-    }
-
-    /// Begins to hand partitions over. What is asked of the metadata already goes its way first.
-    fn hand_over(&mut self, to: BTreeMap<PartitionId, NodeId>) {
-        let Some(journal) = &self.journal else { return };
-        let end = journal.end();
-        match &mut self.leaving {
-            Some(leaving) if !leaving.is_asked => {
-                leaving.to.extend(to);
-                leaving.end = end;
-            }
-            Some(_) => self.later.extend(to),
-            None => self.leaving = Some(Leaving { to, end, is_asked: false }),
-        }
     }
 
     /// Begins to leave: hands over everything, and ends this life.
@@ -302,7 +259,10 @@ impl Membership {
 
     /// Whether it has left, or never was there.
     pub(crate) fn has_left(&self) -> bool {
-        self.phase.is_leaving() && self.journal.is_none() && self.metadata.is_idle()
+        self.phase.is_leaving()
+            && self.journal.is_none()
+            && self.metadata.is_idle()
+            && self.has_spread(u64::MAX)
     }
 
     fn tell_node(&mut self, told: Told) {

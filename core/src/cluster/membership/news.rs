@@ -1,6 +1,5 @@
 //! News of the metadata: what they mean for this member, and what its node is told.
 
-use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
@@ -10,12 +9,11 @@ use super::ahead::Reading;
 use super::{Errand, Membership, Said, WATCHED_MAX};
 use crate::cluster::chain::object::{self, Kind};
 use crate::cluster::chain::watch::Watch;
-use crate::cluster::logs::image::{Image, Led};
-use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::conflicts;
 use crate::cluster::metadata::entry::{self, Entry};
 use crate::cluster::metadata::state::News;
 use crate::cluster::metadata::writer::Object;
-use crate::cluster::{ClusterInput, Earlier, Lead, Leader, Life, Member, NodeId, ProposalId, Told};
+use crate::cluster::{ClusterInput, Leader, Life, Member, NodeId, ProposalId, Told};
 use crate::mark;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -59,12 +57,19 @@ impl Membership {
             self.asked = Some(Life(self.state.next()));
         }
         let outdated = if is_own { Vec::new() } else { self.take_outdated(&entries) };
-        let members: Vec<Life> = self.lives().collect();
+        let members: Vec<_> = self.lives().collect();
+        let is_urgent = is_own && entries.iter().any(Entry::is_urgent);
         let news = match self.state.apply(writer, entries) {
             Ok(news) => news,
             Err(other) => return self.refuse_bucket(&other.to_string()),
         };
-        self.tell(news, is_own);
+        if is_urgent {
+            self.spread(now);
+        }
+        if self.journal.is_some() && !self.state.lives(self.writer()) {
+            self.fall();
+        }
+        self.tell(now, news, is_own);
         for takeover in self.takeovers.values_mut() {
             takeover.retain(|of| self.state.is_current(of));
         }
@@ -83,8 +88,9 @@ impl Membership {
         self.said.push_back(Said::Fault(reason));
     }
 
-    fn lives(&self) -> impl Iterator<Item = Life> {
-        self.state.members().values().map(|joined| joined.life)
+    /// Who is there, and whether aside.
+    fn lives(&self) -> impl Iterator<Item = (Life, bool)> {
+        self.state.members().values().map(|joined| (joined.life, joined.is_aside))
     }
 
     /// Somebody else has changed the metadata first. What this member planned about the same is not
@@ -94,7 +100,7 @@ impl Membership {
         let mut touched = alloc::collections::BTreeSet::new();
         for entry in theirs {
             if let Entry::Records { records, .. } = entry {
-                touched.extend(self.state.touched(records));
+                touched.extend(conflicts::touched(&self.state, records));
             }
         }
         if touched.is_empty() {
@@ -103,7 +109,7 @@ impl Membership {
         let state = &self.state;
         self.metadata.keep(|entry| {
             let Entry::Records { proposal, records } = entry else { return true };
-            let keeps = state.touched(records).is_disjoint(&touched);
+            let keeps = conflicts::touched(state, records).is_disjoint(&touched);
             if !keeps {
                 mark!(ProposalOutdated);
                 outdated.push(ProposalId(*proposal));
@@ -116,10 +122,10 @@ impl Membership {
     /// The node asks for a change. It may not have heard yet what others have changed: what it plans
     /// about the same is outdated then.
     pub(crate) fn propose(&mut self, id: ProposalId, records: Vec<Bytes>) {
-        let touched = self.state.touched(&records);
+        let touched = conflicts::touched(&self.state, &records);
         let is_outdated = self.said.iter().any(|said| match said {
             Said::News(Told::Metadata { records, .. }) => {
-                !self.state.touched(records).is_disjoint(&touched)
+                !conflicts::touched(&self.state, records).is_disjoint(&touched)
             }
             _ => false,
         });
@@ -131,119 +137,79 @@ impl Membership {
         }
     }
 
-    fn tell(&mut self, news: Vec<News>, is_own: bool) {
-        let mut leaders = Vec::new();
+    fn tell(&mut self, now: Timestamp, news: Vec<News>, is_own: bool) {
+        let (mut leaders, mut changes) = (Vec::new(), Vec::new());
         for one in news {
             match one {
                 News::Records { offset, records, proposal } => {
                     let proposal = is_own.then_some(ProposalId(proposal));
-                    let input = Told::Metadata { offset, records, proposal };
-                    self.said.push_back(Said::News(input));
+                    changes.push(Said::News(Told::Metadata { offset, records, proposal }));
                 }
                 News::Led(id, leader) => leaders.push((id, leader)),
+                News::Assigned(id, nodes) => {
+                    self.look_for_home(now, id);
+                    self.tell_node(Told::Assigned(id, nodes));
+                }
                 News::ProducerIds { first, count } if is_own => {
-                    self.said.push_back(Said::News(Told::Input(ClusterInput::ProducerIds {
-                        first,
-                        count,
-                    })));
+                    self.tell_node(Told::Input(ClusterInput::ProducerIds { first, count }));
                 }
                 News::ProducerIds { .. } => {}
             }
         }
-        // The first placement says that the metadata are there.
+        // Whoever waits for a topic is told who leads it. The node hears of no leader before it has
+        // joined once: that says that it may serve.
+        if !self.contacts.is_empty() {
+            self.tell_leaders(leaders.clone());
+        }
+        self.said.extend(changes);
         if self.journal.is_some() {
-            self.place(leaders);
+            self.place(now, leaders);
         }
     }
 
     /// Tells the node who leads what: everything.
-    pub(super) fn tell_all(&mut self) {
+    pub(super) fn tell_all(&mut self, now: Timestamp) {
         let led = self.state.partitions().iter().filter_map(|(id, placed)| {
             placed.leader.map(|node| (*id, Leader { node, epoch: placed.epoch }))
         });
-        let leaders = led.collect();
-        self.place(leaders);
+        let leaders: Vec<_> = led.collect();
+        self.tell_leaders(leaders.clone());
+        self.place(now, leaders);
     }
 
-    fn place(&mut self, leaders: Vec<(PartitionId, Leader)>) {
-        let members = self.state.members().values().map(|joined| joined.member.clone());
-        self.contacts = members.collect();
+    fn tell_leaders(&mut self, leaders: Vec<(PartitionId, Leader)>) {
+        if !self.state.members().is_empty() {
+            self.contacts = self.state.members().values().map(|it| it.member.clone()).collect();
+        }
         let members = self.contacts.iter().map(Member::from).collect();
-        self.said.push_back(Said::News(Told::Leaders { members, leaders: leaders.clone() }));
-        let mut wanted = BTreeMap::new();
-        for (id, Leader { node, epoch }) in leaders {
-            if node != self.config.member.id || !self.state.is_current((id, epoch)) {
-                continue;
-            }
-            let before = self.state.partitions()[&id].before.clone();
-            if before.is_empty() {
-                self.begin_to_lead((id, epoch), Image::default());
-            } else {
-                wanted.insert((id, epoch), before);
-            }
-        }
-        if !wanted.is_empty() {
-            self.upkeep.is_rootless = true;
-            let number = self.next_number();
-            self.takeovers.insert(number, Takeover::new(wanted));
-        }
-    }
-
-    /// Goes on with the logs that are on their way here.
-    pub(super) fn take_over(&mut self, now: Timestamp) {
-        let mut taken = Vec::new();
-        self.takeovers.retain(|number, takeover| {
-            while let Some((part, op)) = takeover.op(now) {
-                self.errands.push(Errand::Takeover(*number, part), op);
-            }
-            taken.extend(takeover.take());
-            !takeover.is_over()
-        });
-        for (of, image) in taken {
-            // By then what its last leader had on the way has arrived.
-            self.upkeep.unlisted.push_back((now.after_ms(2 * self.config.lease_ms), of));
-            self.begin_to_lead(of, image);
-        }
-    }
-
-    /// A log is there: from now on this life says what becomes of it.
-    fn begin_to_lead(&mut self, (id, epoch): Led, image: Image) {
-        let Image { log_start, front, tail, .. } = &image;
-        let earlier = (front.end > 0).then(|| Earlier {
-            segments: front.pieces.iter().map(|piece| piece.elsewhere(id)).collect(),
-            end: front.end,
-            holes_end: front.holes_end,
-            known: front.known.clone(),
-        });
-        let lead = Lead { partition: id, epoch, log_start: *log_start, batches: tail.clone() };
-        self.logs.insert((id, epoch), image);
-        // What is being handed on already is not served first.
-        if self.leads((id, epoch)) {
-            self.tell_node(Told::Lead(lead, earlier));
-        }
+        self.tell_node(Told::Leaders { members, leaders });
     }
 
     /// Others are there, or not any more: each member watches those that follow it, in a ring.
     pub(super) fn members_changed(&mut self, now: Timestamp) {
-        let Some(life) = self.journal.as_ref().map(super::Journal::life) else { return };
-        if !self.state.lives(life) {
-            return self.fall();
+        self.meet(now);
+        if self.journal.is_none() {
+            return;
         }
-        let own = self.config.member.id;
-        let lives = |range: &mut dyn Iterator<
-            Item = (&NodeId, &crate::cluster::metadata::state::Joined),
-        >| { range.map(|(_, joined)| joined.life).collect::<Vec<_>>() };
-        let members = self.state.members();
-        let behind = lives(&mut members.range(own + 1..));
-        let in_front = lives(&mut members.range(..own));
-        let watched = behind.into_iter().chain(in_front).take(WATCHED_MAX);
-        let mut watches = core::mem::take(&mut self.watches);
-        let lease_ms = self.config.lease_ms;
-        let watch = |life| {
-            let known = watches.remove(&life);
-            (life, known.unwrap_or_else(|| Watch::new(life, lease_ms)))
-        };
-        self.watches = watched.map(watch).collect::<BTreeMap<_, _>>();
-        self.balance_at = Some(now.after_ms(lease_ms));
+        let (own, lease_ms, members) =
+            (self.config.member.id, self.config.lease_ms, self.state.members());
+        let ring = members.range(own..).skip(1).chain(members.range(..own));
+        let mut known = core::mem::take(&mut self.watches);
+        for (at, (_, joined)) in ring.take(WATCHED_MAX).enumerate() {
+            let mut watch =
+                known.remove(&joined.life).unwrap_or_else(|| Watch::new(joined.life, lease_ms));
+            // The others are for when its first watcher dies with it.
+            watch.look_ms = lease_ms / if at == 0 { 12 } else { 3 };
+            self.watches.insert(joined.life, watch);
+        }
+        let aside: Vec<NodeId> =
+            members.iter().filter(|(_, it)| it.is_aside).map(|(node, _)| *node).collect();
+        if aside.contains(&own) {
+            mark!(MemberSteppedAside);
+            self.handover.balance_by(now);
+        }
+        // Who has just come may not stay.
+        self.handover.balance_by(now.after_ms(lease_ms));
+        self.tell_node(Told::Aside(aside));
     }
 }

@@ -1,14 +1,12 @@
 //! Operations on the bucket: which are due, and what their answers lead to.
 
-use alloc::collections::BTreeMap;
-
 use super::ahead::Reading;
 use super::purpose::{Errand, Purpose};
-use super::{Membership, Open, Phase, Said};
+use super::{Membership, NodeState, Phase, Said};
 use crate::cluster::chain::journal::Journal;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::Entry;
-use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Life, Told, keys};
+use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Life, keys};
 use crate::file::FilePath;
 use crate::time::Timestamp;
 
@@ -24,7 +22,7 @@ impl Membership {
     }
 
     /// Begins everything that is due.
-    pub(super) fn go_on(&mut self, now: Timestamp, open: &Open) {
+    pub(super) fn go_on(&mut self, now: Timestamp, node: NodeState<'_>) {
         if matches!(self.phase, Phase::Refused) {
             return;
         }
@@ -43,6 +41,9 @@ impl Membership {
                 self.emit(Purpose::Metadata, op);
             }
         }
+        if let Some(journal) = &mut self.journal {
+            journal.expects_more = node.has_more;
+        }
         self.write_journal(now);
         self.hand_over_due(now);
         let due = self.watches.iter_mut().filter_map(|(life, watch)| Some((*life, watch.op(now)?)));
@@ -50,7 +51,7 @@ impl Membership {
             self.emit(Purpose::Watch(life), op);
         }
         self.take_over(now);
-        self.keep_up(now, open);
+        self.keep_up(now, node.open);
         self.sweep(now);
         while let Some((block, op)) = self.reads.op() {
             self.errands.push(Errand::Read(block), op);
@@ -61,6 +62,7 @@ impl Membership {
         while let Some((number, op)) = self.errands.op(now) {
             self.emit(Purpose::Errand(number), op);
         }
+        self.greet(now, node.is_importing);
     }
 
     /// A part of a file is to be read: whether that is an object, and not in the data directory.
@@ -86,36 +88,6 @@ impl Membership {
         }
     }
 
-    /// Hands partitions over, once all that was said of them is committed.
-    fn hand_over_due(&mut self, now: Timestamp) {
-        let Some(journal) = &self.journal else { return };
-        if let Some(leaving) = &mut self.leaving {
-            if !leaving.is_asked && journal.committed() >= leaving.end {
-                leaving.is_asked = true;
-                let (end, to) = (leaving.end, leaving.to.clone());
-                // From the moment that it is written others may answer.
-                let lost = to.keys().copied().collect();
-                self.said.push_back(Said::News(Told::Lose(lost)));
-                let entry = Entry::Move { to: to.into_iter().collect(), end };
-                self.metadata.wish_as(journal.life(), entry);
-            } else if leaving.is_asked && self.metadata.is_idle() {
-                self.leaving = None;
-                self.balance_at = Some(now.after_ms(self.config.lease_ms));
-                let later = core::mem::take(&mut self.later);
-                if !later.is_empty() {
-                    self.hand_over(later);
-                }
-            }
-        } else if self.balance_at.is_some_and(|at| at <= now) && self.takeovers.is_empty() {
-            self.balance_at = None;
-            let to: BTreeMap<_, _> =
-                self.state.surplus(self.config.member.id).into_iter().collect();
-            if !to.is_empty() {
-                self.hand_over(to);
-            }
-        }
-    }
-
     /// When something is due, without an answer of the bucket.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let of_phase = match &self.phase {
@@ -130,13 +102,14 @@ impl Membership {
         let metadata = self.metadata.next_timeout().filter(|_| !is_trying && !is_ahead);
         let journal =
             self.journal.as_ref().and_then(|journal| journal.next_timeout(self.beat_ms()));
-        let balance = self.balance_at.filter(|_| self.journal.is_some() && self.leaving.is_none());
         let watches = self.watches.values().filter_map(super::Watch::next_timeout);
         let others = [
             of_phase,
             metadata,
             journal,
-            balance.filter(|_| self.takeovers.is_empty()),
+            self.balance_at(),
+            self.greetings.next_timeout(),
+            self.cut_off_at().filter(|at| *at > self.now.at),
             self.journal.as_ref().filter(|_| !self.phase.is_leaving()).map(|_| self.upkeep.look_at),
             self.takeovers.values().filter_map(Takeover::next_timeout).min(),
             self.errands.next_timeout(),

@@ -35,11 +35,21 @@ pub(crate) enum Entry {
     Swept { life: Life },
     /// The objects of a topic that was deleted are gone.
     TopicSwept { id: TopicId },
+    /// The writer does not reach the other members, and is to lead nothing; or it does again.
+    Aside { is_so: bool },
+    /// A member's load is so many bytes a second more.
+    Load { node: NodeId, change: i64 },
     /// The writer gets so many producer ids.
     ProducerIds { count: i64 },
 }
 
 impl Entry {
+    /// Whether clients or other members wait for all to have it.
+    pub(crate) const fn is_urgent(&self) -> bool {
+        use Entry::{Aside, End, Join, Move, Records};
+        matches!(self, Join { .. } | End { .. } | Move { .. } | Records { .. } | Aside { .. })
+    }
+
     const fn kind(&self) -> u32 {
         match self {
             Self::Found { .. } => 1,
@@ -51,6 +61,8 @@ impl Entry {
             Self::ProducerIds { .. } => 7,
             Self::Swept { .. } => 8,
             Self::TopicSwept { .. } => 9,
+            Self::Aside { .. } => 10,
+            Self::Load { .. } => 11,
         }
     }
 
@@ -87,6 +99,11 @@ impl Entry {
             }
             Self::ProducerIds { count } => out.put_i64(*count),
             Self::Swept { life } => out.put_u64(life.0),
+            Self::Aside { is_so } => out.put_u8((*is_so).into()),
+            Self::Load { node, change } => {
+                out.put_i32(*node);
+                out.put_i64(*change);
+            }
             Self::TopicSwept { id } => out.put_u128(id.0),
         }
     }
@@ -124,6 +141,8 @@ impl Entry {
             7 => Self::ProducerIds { count: reader.i64()? },
             8 => Self::Swept { life: Life(u64(reader)?) },
             9 => Self::TopicSwept { id: TopicId(reader.uuid()?) },
+            10 => Self::Aside { is_so: reader.bool()? },
+            11 => Self::Load { node: reader.i32()?, change: reader.i64()? },
             kind => return Err(RecordFault::UnknownVersion(kind.cast_signed())),
         })
     }
@@ -181,6 +200,8 @@ mod tests {
             },
             Entry::ProducerIds { count: 1_000 },
             Entry::Swept { life: Life(4) },
+            Entry::Aside { is_so: true },
+            Entry::Load { node: 2, change: -5 },
             Entry::TopicSwept { id: TopicId(9) },
         ];
         let bytes = encode(&entries);

@@ -10,6 +10,7 @@
 //!   ([`Placed::before`]), until its leader's checkpoint describes it.
 //! * An entry that makes no sense any more (of a life that has ended, about a partition that moved)
 //!   changes nothing.
+//! * What an entry leads to is part of the format: a later release has to come to the same leaders.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -18,11 +19,12 @@ use bytes::Bytes;
 
 use crate::cluster::metadata::entry::{Entry, FORMAT};
 use crate::cluster::{Contact, Leader, Life, NodeId};
+use crate::meta::assignment::{self, PARTITION_CHANGE};
 use crate::meta::records::MetaRecord;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 
-/// Kafka's `ConfigResource.Type` of topics.
-const TOPIC: i8 = 2;
+/// More than a member ever has; the loads of all can be added.
+const LOAD_MAX: u64 = 1 << 40;
 
 /// A part of a log in the journal of a life that led it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +46,8 @@ pub(crate) struct Placed {
     pub(crate) since: u64,
     /// What is needed besides the leader's own journal, oldest first.
     pub(crate) before: Vec<Stretch>,
+    /// The nodes that an operator wants it on, the preferred one first.
+    pub(crate) assigned: Vec<NodeId>,
 }
 
 /// A member and its life.
@@ -52,7 +56,11 @@ pub(crate) struct Joined {
     pub(crate) member: Contact,
     pub(crate) life: Life,
     /// How many partitions it leads.
-    leads: usize,
+    pub(crate) leads: u64,
+    /// Bytes a second that are written to them, as it said last.
+    pub(crate) load: u64,
+    /// It does not reach the others. Never true of all.
+    pub(crate) is_aside: bool,
 }
 
 /// What an object changed.
@@ -62,6 +70,8 @@ pub(crate) enum News {
     Records { offset: Offset, records: Vec<Bytes>, proposal: u64 },
     /// Who leads a partition.
     Led(PartitionId, Leader),
+    /// Where an operator wants a partition.
+    Assigned(PartitionId, Vec<NodeId>),
     /// The writer got producer ids.
     ProducerIds { first: ProducerId, count: i64 },
 }
@@ -105,6 +115,16 @@ impl State {
     /// Whether a life has not ended.
     pub(crate) fn lives(&self, life: Life) -> bool {
         self.members.values().any(|joined| joined.life == life)
+    }
+
+    /// Whether a node is there, and has not stepped aside.
+    pub(crate) fn takes_partitions(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|joined| !joined.is_aside)
+    }
+
+    /// Who is to lead a partition by an operator's wish.
+    pub(crate) fn home(&self, placed: &Placed) -> Option<NodeId> {
+        placed.assigned.iter().copied().find(|node| self.takes_partitions(*node))
     }
 
     /// The name of a topic.
@@ -158,6 +178,12 @@ impl State {
                 Entry::TopicSwept { id } => {
                     self.removed.remove(&id);
                 }
+                Entry::Aside { is_so } => self.step_aside(writer, is_so),
+                Entry::Load { node, change } => {
+                    if let Some(joined) = self.members.get_mut(&node) {
+                        joined.load = joined.load.saturating_add_signed(change).min(LOAD_MAX);
+                    }
+                }
                 Entry::Rooted { through } => self.rooted(writer, through),
                 Entry::Records { proposal, records } => {
                     let offset = self.offset;
@@ -183,7 +209,7 @@ impl State {
         if self.members.contains_key(&member.id) {
             return;
         }
-        let joined = Joined { life: Life(self.next), leads: 0, member };
+        let joined = Joined { life: Life(self.next), leads: 0, load: 0, is_aside: false, member };
         self.members.insert(joined.member.id, joined);
         self.lead_orphans(news);
     }
@@ -192,11 +218,21 @@ impl State {
         let Some(node) = self.node_of(life) else { return };
         self.members.remove(&node);
         self.ended.insert(life, end);
+        if self.members.values().all(|joined| joined.is_aside) {
+            self.members.values_mut().for_each(|joined| joined.is_aside = false);
+        }
         for placed in self.partitions.values_mut().filter(|placed| placed.leader == Some(node)) {
             placed.before.push(Stretch { life, epoch: placed.epoch, end });
             placed.leader = None;
         }
         self.lead_orphans(news);
+    }
+
+    fn step_aside(&mut self, writer: Life, is_so: bool) {
+        let is_needed = self.members.values().all(|it| it.is_aside || it.life == writer);
+        if let Some(joined) = self.members.values_mut().find(|joined| joined.life == writer) {
+            joined.is_aside = is_so && !is_needed;
+        }
     }
 
     fn hand_over(
@@ -218,7 +254,7 @@ impl State {
                 joined.leads -= 1;
             }
             // Whoever was to get it may be gone.
-            let to = self.members.contains_key(node).then_some(*node);
+            let to = self.takes_partitions(*node).then_some(*node);
             self.lead(*id, to, news);
         }
     }
@@ -242,15 +278,35 @@ impl State {
                     let Some((_, count)) = self.topics.get_mut(&record.topic_id) else { continue };
                     *count = (*count).max(record.partition.saturating_add(1));
                     let id = PartitionId { topic_id: record.topic_id, partition: record.partition };
-                    let new =
-                        Placed { leader: None, epoch: -1, since: self.next, before: Vec::new() };
+                    let new = Placed {
+                        leader: None,
+                        epoch: -1,
+                        since: self.next,
+                        before: Vec::new(),
+                        assigned: Vec::new(),
+                    };
                     self.partitions.entry(id).or_insert(new);
-                    let wanted = self.members.contains_key(&record.leader);
-                    self.lead(id, wanted.then_some(record.leader), news);
+                    self.lead(
+                        id,
+                        Some(record.leader).filter(|node| self.takes_partitions(*node)),
+                        news,
+                    );
+                }
+                Ok(MetaRecord::Other(PARTITION_CHANGE)) => {
+                    if let Ok((id, nodes)) = assignment::decode(record) {
+                        self.assign(id, nodes, news);
+                    }
                 }
                 Ok(MetaRecord::RemoveTopic { id }) => self.remove(id),
                 _ => {}
             }
+        }
+    }
+
+    fn assign(&mut self, id: PartitionId, nodes: Vec<NodeId>, news: &mut Vec<News>) {
+        if let Some(placed) = self.partitions.get_mut(&id) {
+            placed.assigned.clone_from(&nodes);
+            news.push(News::Assigned(id, nodes));
         }
     }
 
@@ -274,9 +330,12 @@ impl State {
         }
     }
 
-    /// Gives a partition without a leader to a member, or to whoever leads least.
+    /// Gives a partition without a leader to a member, to its home, or to whoever leads least.
     fn lead(&mut self, id: PartitionId, to: Option<NodeId>, news: &mut Vec<News>) {
-        let least = || self.members.iter().min_by_key(|(node, joined)| (joined.leads, **node));
+        let least = || {
+            self.members.iter().min_by_key(|(node, joined)| (joined.is_aside, joined.leads, **node))
+        };
+        let to = to.or_else(|| self.home(self.partitions.get(&id)?));
         let Some(node) = to.or_else(|| least().map(|(node, _)| *node)) else { return };
         let Some(placed) = self.partitions.get_mut(&id).filter(|it| it.leader.is_none()) else {
             return;
@@ -294,174 +353,5 @@ impl State {
     fn node_of(&self, life: Life) -> Option<NodeId> {
         let found = self.members.iter().find(|(_, joined)| joined.life == life);
         found.map(|(node, _)| *node)
-    }
-
-    /// What a member should hand over, and to whom, so that all lead as many as the others, give or
-    /// take one. All members work out the same moves, and each makes its own.
-    pub(crate) fn surplus(&self, of: NodeId) -> Vec<(PartitionId, NodeId)> {
-        let total: usize = self.members.values().map(|joined| joined.leads).sum();
-        let count = self.members.len();
-        let (Some(few), Some(more)) = (total.checked_div(count), total.checked_rem(count)) else {
-            return Vec::new();
-        };
-        // Who leads most keeps the odd ones.
-        let mut by_load: Vec<(usize, NodeId)> =
-            self.members.iter().map(|(node, joined)| (joined.leads, *node)).collect();
-        by_load.sort_by_key(|(leads, node)| (core::cmp::Reverse(*leads), *node));
-        let share = |rank: usize| few + usize::from(rank < more);
-        let mut takers: Vec<NodeId> = Vec::new();
-        for (rank, (leads, node)) in by_load.iter().enumerate() {
-            takers.extend((*leads..share(rank)).map(|_| *node));
-        }
-        let mut moves = Vec::new();
-        let mut takers = takers.into_iter();
-        for (rank, (leads, node)) in by_load.iter().enumerate() {
-            let led = self.partitions.iter().filter(|(_, placed)| placed.leader == Some(*node));
-            let given =
-                led.map(|(id, _)| *id).skip(share(rank)).take(leads - share(rank).min(*leads));
-            for (id, to) in given.zip(takers.by_ref()) {
-                if *node == of {
-                    moves.push((id, to));
-                }
-            }
-        }
-        moves
-    }
-
-    /// The topics that records are about: those of two changes that have none in common do not
-    /// touch each other. `None` is what is not about a topic.
-    pub(crate) fn touched(&self, records: &[Bytes]) -> BTreeSet<Option<TopicName>> {
-        let named = |id: &TopicId| self.topics.get(id).map(|(name, _)| name.clone());
-        let of = |record: &Bytes| match MetaRecord::decode(record) {
-            Ok(MetaRecord::Topic { name, .. }) => Some(name),
-            Ok(MetaRecord::RemoveTopic { id }) => named(&id),
-            Ok(MetaRecord::Partition(record)) => named(&record.topic_id),
-            Ok(MetaRecord::Config { resource_type: TOPIC, resource, .. }) => {
-                Some(TopicName::from(&*resource))
-            }
-            _ => None,
-        };
-        let mut touched: BTreeSet<_> = records.iter().map(of).collect();
-        // Partitions of a topic that begins in the same change.
-        if touched.len() > 1
-            && matches!(
-                records.first().map(|first| MetaRecord::decode(first)),
-                Some(Ok(MetaRecord::Topic { .. }))
-            )
-        {
-            touched.remove(&None);
-        }
-        touched
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::meta::topic_records;
-
-    fn topic(id: u128, partitions: i32) -> Entry {
-        let name = TopicName::from(alloc::format!("t{id}").as_str());
-        let records = topic_records(&name, TopicId(id), partitions, &[]);
-        Entry::Records { proposal: 0, records }
-    }
-
-    fn member(id: NodeId) -> Entry {
-        Entry::Join { member: Contact { id, host: "h".into(), port: 1, listeners: "".into() } }
-    }
-
-    fn apply(state: &mut State, writer: u64, entry: Entry) -> Vec<News> {
-        state.apply(Life(writer), alloc::vec![entry]).unwrap()
-    }
-
-    fn leaders(state: &State) -> Vec<(NodeId, i32)> {
-        let placed = state.partitions.values();
-        placed.map(|placed| (placed.leader.unwrap_or(-1), placed.epoch)).collect()
-    }
-
-    #[test]
-    fn the_partitions_of_whoever_ends_go_to_the_others_at_higher_epochs() {
-        let mut state = State::default();
-        for node in 1..=3 {
-            apply(&mut state, 0, member(node));
-        }
-        apply(&mut state, 0, topic(7, 4));
-        assert_eq!(leaders(&state), [(1, 0), (2, 0), (3, 0), (1, 0)]);
-        let news = apply(&mut state, 2, Entry::End { life: Life(0), end: 5 });
-        assert_eq!(leaders(&state), [(2, 1), (2, 0), (3, 0), (3, 1)]);
-        assert_eq!(news.len(), 2);
-        assert_eq!(apply(&mut state, 2, Entry::End { life: Life(0), end: 9 }), [], "once");
-        let first = state.partitions.values().next().unwrap();
-        assert_eq!(first.before, [Stretch { life: Life(0), epoch: 0, end: 5 }]);
-    }
-
-    #[test]
-    fn partitions_without_a_member_wait_for_the_next_one() {
-        let mut state = State::default();
-        apply(&mut state, 0, topic(7, 2));
-        assert_eq!(leaders(&state), [(-1, -1); 2]);
-        apply(&mut state, 0, member(4));
-        assert_eq!(leaders(&state), [(4, 0); 2]);
-        apply(&mut state, 1, Entry::End { life: Life(1), end: 3 });
-        assert_eq!(leaders(&state), [(-1, 0); 2]);
-        apply(&mut state, 0, member(4));
-        assert_eq!(leaders(&state), [(4, 1); 2]);
-    }
-
-    #[test]
-    fn a_second_life_of_a_node_has_to_end_the_first() {
-        let mut state = State::default();
-        apply(&mut state, 0, member(1));
-        apply(&mut state, 0, member(1));
-        assert!(state.lives(Life(0)) && !state.lives(Life(1)));
-    }
-
-    #[test]
-    fn a_checkpoint_forgets_the_journals_of_what_was_given_before_it() {
-        let mut state = State::default();
-        apply(&mut state, 0, member(1));
-        apply(&mut state, 0, member(2));
-        apply(&mut state, 0, topic(7, 2));
-        apply(&mut state, 1, Entry::End { life: Life(0), end: 5 });
-        let given = state.partitions.values().next().unwrap().since;
-        for (through, needed) in [(given, true), (given + 1, false)] {
-            assert!(state.unneeded().is_empty());
-            apply(&mut state, 1, Entry::Rooted { through });
-            let id = *state.partitions.keys().next().unwrap();
-            assert_eq!(state.needs(Life(0), (id, 0)), needed);
-        }
-        assert_eq!(state.unneeded(), [(Life(0), 5)].into());
-        apply(&mut state, 1, Entry::Swept { life: Life(0) });
-        assert!(state.unneeded().is_empty());
-    }
-
-    #[test]
-    fn members_make_moves_that_leave_all_of_them_with_as_many_partitions() {
-        for partitions in 0..12 {
-            let mut state = State::default();
-            apply(&mut state, 0, member(1));
-            apply(&mut state, 0, topic(7, partitions));
-            apply(&mut state, 0, member(2));
-            apply(&mut state, 0, member(3));
-            let moves: Vec<_> = [1, 2, 3].into_iter().map(|node| state.surplus(node)).collect();
-            for (life, to) in [0, 2, 3].into_iter().zip(moves) {
-                apply(&mut state, life, Entry::Move { to, end: 1 });
-            }
-            let leads: Vec<_> = state.members.values().map(|joined| joined.leads).collect();
-            assert_eq!(leads.iter().sum::<usize>(), usize::try_from(partitions).unwrap());
-            assert!(leads.iter().max().unwrap() - leads.iter().min().unwrap() <= 1, "{leads:?}");
-            assert!([1, 2, 3].into_iter().all(|node| state.surplus(node).is_empty()));
-        }
-    }
-
-    #[test]
-    fn changes_of_one_topic_touch_each_other_and_those_of_others_do_not() {
-        let mut state = State::default();
-        apply(&mut state, 0, topic(7, 2));
-        let Entry::Records { records: one, .. } = topic(7, 1) else { unreachable!() };
-        let Entry::Records { records: other, .. } = topic(8, 1) else { unreachable!() };
-        let removal = [MetaRecord::RemoveTopic { id: TopicId(7) }.encode()];
-        let [one, other, removal] = [&one[..], &other, &removal].map(|all| state.touched(all));
-        assert!(one.is_disjoint(&other) && !one.is_disjoint(&removal));
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct Metadata {
     next_at: Timestamp,
     /// The chain was read to its end once.
     is_current: bool,
+    /// Somebody has told of an object since the last look began.
+    is_told: bool,
     pause: Pause,
 }
 
@@ -58,6 +60,14 @@ impl Metadata {
     /// Whether nothing is to be written.
     pub(crate) fn is_idle(&self) -> bool {
         self.wishes.is_empty()
+    }
+
+    /// Somebody says that there is more.
+    pub(crate) fn look_at_once(&mut self) {
+        self.is_told = true;
+        if self.writing.is_none() {
+            self.next_at = Timestamp::default();
+        }
     }
 
     /// Adds an entry to what is to be written.
@@ -112,7 +122,7 @@ impl Metadata {
         if self.next_at > now {
             return None;
         }
-        self.is_busy = true;
+        (self.is_busy, self.is_told) = (true, false);
         Some(BucketOp::Get { key: keys::metadata(number) })
     }
 
@@ -162,7 +172,7 @@ impl Metadata {
             }
             Ok(_) => {
                 self.is_current = true;
-                self.next_at = now.after_ms(poll_ms);
+                self.next_at = if self.is_told { now } else { now.after_ms(poll_ms) };
                 self.pause = Pause::default();
                 None
             }

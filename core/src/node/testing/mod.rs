@@ -30,6 +30,7 @@ pub(crate) struct Bench {
     answers: BTreeMap<RequestId, Response>,
     versions: BTreeMap<RequestId, i16>,
     silent: BTreeSet<RequestId>,
+    dismissed: BTreeSet<RequestId>,
     /// Answers that left some of their bytes in files.
     pub(crate) left_in_files: usize,
     pub(crate) faults: Vec<String>,
@@ -79,8 +80,13 @@ impl Bench {
     }
 
     /// One of several that keep their logs in a bucket.
-    pub(crate) fn in_bucket(node_id: i32, entropy: u128, now: Now) -> Self {
-        let config = BrokerConfig {
+    pub(crate) fn in_bucket(
+        node_id: i32,
+        entropy: u128,
+        now: Now,
+        change: fn(&mut BrokerConfig),
+    ) -> Self {
+        let mut config = BrokerConfig {
             node_id,
             advertised_host: alloc::format!("b{node_id}"),
             offsets_topic_num_partitions: 3,
@@ -89,6 +95,7 @@ impl Bench {
             entropy,
             ..BrokerConfig::default()
         };
+        change(&mut config);
         Self::start_node(Node::in_bucket(config.clone()), config, Files::default(), now)
     }
 
@@ -105,6 +112,7 @@ impl Bench {
             answers: BTreeMap::new(),
             versions: BTreeMap::new(),
             silent: BTreeSet::new(),
+            dismissed: BTreeSet::new(),
             left_in_files: 0,
             faults: Vec::new(),
             ready: false,
@@ -187,7 +195,9 @@ impl Bench {
                     Output::Silent { id } => {
                         self.silent.insert(id);
                     }
-                    Output::Disconnect { .. } => {}
+                    Output::Disconnect { id, .. } => {
+                        self.dismissed.insert(id);
+                    }
                     Output::Cluster(output) => self.wanted.push(output),
                 }
             }
@@ -273,6 +283,11 @@ impl Bench {
     /// Whether the request ended without an answer, as its protocol wants.
     pub(crate) fn was_silent(&self, id: RequestId) -> bool {
         self.silent.contains(&id)
+    }
+
+    /// Whether it ended with its connection.
+    pub(crate) fn was_dismissed(&self, id: RequestId) -> bool {
+        self.dismissed.contains(&id)
     }
 
     /// The answer, which may take its time.

@@ -1,0 +1,248 @@
+//! Who is to lead: reassignments and elections.
+//!
+//! Over a bucket nothing is copied, so the replicas of a partition are the members that are to lead it,
+//! the first of them if it is there. A node that is alone has the one assignment there can be.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use kacrab_protocol::generated::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use kacrab_protocol::generated::list_partition_reassignments_response::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use kacrab_protocol::generated::{
+    AlterPartitionReassignmentsRequestData, AlterPartitionReassignmentsResponseData,
+    ElectLeadersRequestData, ElectLeadersResponseData, ListPartitionReassignmentsRequestData,
+    ListPartitionReassignmentsResponseData,
+};
+
+use super::after_change::AfterChange;
+use super::changes;
+use super::clients::Broker;
+use super::context::Context;
+use super::refuse::refuse;
+use crate::error::ErrorCode;
+use crate::meta::assignment;
+use crate::types::{PartitionId, TopicPartition};
+use crate::wire::{Request, Response};
+
+/// Elections of the preferred replica, and of one that lacks records.
+const PREFERRED: i8 = 0;
+const UNCLEAN: i8 = 1;
+
+/// What is to be written for a partition, if anything; or what its client is told.
+type Planned = Result<Option<Bytes>, (ErrorCode, String)>;
+
+/// The plans of a request, by topic and partition.
+type Plans = Vec<(KafkaString, Vec<(i32, Planned)>)>;
+
+fn records(plans: &Plans) -> Vec<Bytes> {
+    let all = plans.iter().flat_map(|(_, partitions)| partitions);
+    all.filter_map(|(_, planned)| planned.as_ref().ok()?.clone()).collect()
+}
+
+/// A partition's code and message, when the writing has ended so.
+fn told(planned: &Planned, written: ErrorCode) -> (i16, Option<KafkaString>) {
+    match planned {
+        Ok(_) => (written.code(), None),
+        Err((code, message)) => (code.code(), Some(message.clone().into())),
+    }
+}
+
+/// Lets a request wait for the change that is being written.
+fn put_off(broker: &mut Broker, context: Context, request: Request) {
+    broker.clients.purgatory.after_change.push(AfterChange::change(context, request));
+}
+
+pub(crate) fn elect(broker: &mut Broker, context: Context, request: ElectLeadersRequestData) {
+    // v0 knows one type only, and has no place for it.
+    let kind = if context.version >= 1 { request.election_type } else { PREFERRED };
+    if ![PREFERRED, UNCLEAN].contains(&kind) {
+        return refuse(
+            broker,
+            &context,
+            &Request::ElectLeaders(request),
+            ErrorCode::InvalidRequest,
+        );
+    }
+    if broker.is_in_bucket() && broker.is_changing() {
+        return put_off(broker, context, Request::ElectLeaders(request));
+    }
+    let plan = |topic: &str, partition| (partition, election(broker, kind, topic, partition));
+    let mut plans = Plans::new();
+    for asked in request.topic_partitions.iter().flatten() {
+        let partitions = asked.partitions.iter().map(|index| plan(asked.topic.as_str(), *index));
+        plans.push((asked.topic.clone(), partitions.collect()));
+    }
+    // Without topics all are meant, and of their partitions those that an election was held for.
+    for topic in broker.meta.topics().filter(|_| request.topic_partitions.is_none()) {
+        let all = (0..topic.partitions).map(|index| plan(topic.name.as_str(), index));
+        let held = all.filter(|(_, it)| !matches!(it, Err((ErrorCode::ElectionNotNeeded, _))));
+        plans.push((topic.name.to_kafka(), held.collect()));
+    }
+    changes::append_all(broker, context, records(&plans), |written| {
+        let result = |(partition_id, planned): &(i32, Planned)| {
+            let (error_code, error_message) = told(planned, written);
+            PartitionResult {
+                partition_id: *partition_id,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
+        };
+        let topics = plans.iter().map(|(topic, partitions)| ReplicaElectionResult {
+            topic: topic.clone(),
+            partition_result: partitions.iter().map(result).collect(),
+            ..Default::default()
+        });
+        let replica_election_results = topics.collect();
+        Response::ElectLeaders(ElectLeadersResponseData {
+            replica_election_results,
+            ..Default::default()
+        })
+    });
+}
+
+/// The assignment once more has its leader hand it over at once.
+fn election(broker: &Broker, kind: i8, topic: &str, partition: i32) -> Planned {
+    let unknown = |message| Err((ErrorCode::UnknownTopicOrPartition, message));
+    if broker.meta.topic(topic).is_none() {
+        return unknown(format!("No such topic as {topic}"));
+    }
+    let Some(id) = broker.meta.partition_id(&TopicPartition::new(topic, partition)) else {
+        return unknown(format!("No such partition as {topic}-{partition}"));
+    };
+    let (assigned, leader) = (broker.assigned(id), broker.leader_of(id).map(|leader| leader.node));
+    match assigned.first().filter(|first| kind == PREFERRED && Some(**first) != leader) {
+        Some(first) if broker.takes_partitions(*first) => {
+            Ok(Some(assignment::encode(id, assigned)))
+        }
+        Some(_) => Err((
+            ErrorCode::PreferredLeaderNotAvailable,
+            "The preferred leader was not available.".into(),
+        )),
+        None => Err((
+            ErrorCode::ElectionNotNeeded,
+            "Leader election not needed for topic partition.".into(),
+        )),
+    }
+}
+
+pub(crate) fn reassign(
+    broker: &mut Broker,
+    context: Context,
+    request: AlterPartitionReassignmentsRequestData,
+) {
+    if broker.is_in_bucket() && broker.is_changing() {
+        return put_off(broker, context, Request::AlterPartitionReassignments(request));
+    }
+    let mut plans = Plans::new();
+    for topic in &request.topics {
+        let partitions = topic.partitions.iter().map(|asked| {
+            let to = TopicPartition::new(topic.name.as_str(), asked.partition_index);
+            (to.partition, reassignment(broker, &to, asked.replicas.as_deref()))
+        });
+        plans.push((topic.name.clone(), partitions.collect()));
+    }
+    changes::append_all(broker, context, records(&plans), |written| {
+        let result = |(index, planned): &(i32, Planned)| {
+            let (error_code, error_message) = told(planned, written);
+            ReassignablePartitionResponse {
+                partition_index: *index,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
+        };
+        let topics = plans.iter().map(|(name, partitions)| ReassignableTopicResponse {
+            name: name.clone(),
+            partitions: partitions.iter().map(result).collect(),
+            ..Default::default()
+        });
+        Response::AlterPartitionReassignments(AlterPartitionReassignmentsResponseData {
+            responses: topics.collect(),
+            allow_replication_factor_change: request.allow_replication_factor_change,
+            ..Default::default()
+        })
+    });
+}
+
+fn reassignment(broker: &Broker, to: &TopicPartition, replicas: Option<&[i32]>) -> Planned {
+    let unknown = |message| Err((ErrorCode::UnknownTopicOrPartition, message));
+    let topic = to.topic.as_str();
+    if broker.meta.topic(topic).is_none() {
+        return unknown(format!("Unable to find a topic named {topic}."));
+    }
+    let Some(id) = broker.meta.partition_id(to) else {
+        return unknown(format!("Unable to find partition {topic}:{}.", to.partition));
+    };
+    let Some(replicas) = replicas else {
+        if broker.assigned(id).is_empty() {
+            let message = "No partition reassignment is in progress.".into();
+            return Err((ErrorCode::NoReassignmentInProgress, message));
+        }
+        return Ok(Some(assignment::encode(id, &[])));
+    };
+    let is_there = |node| {
+        node == broker.config.node_id || (broker.is_in_bucket() && broker.member_of(node).is_some())
+    };
+    let mut seen = BTreeSet::new();
+    let fault = if replicas.is_empty() {
+        "an empty replica list".into()
+    } else if let Some(other) = replicas.iter().find(|node| !is_there(**node)) {
+        format!("broker {other}, but no such broker is registered")
+    } else if let Some(twice) = replicas.iter().find(|node| !seen.insert(**node)) {
+        format!("the broker {twice} more than once")
+    } else {
+        return Ok(broker.is_in_bucket().then(|| assignment::encode(id, replicas)));
+    };
+    let message = format!("The manual partition assignment includes {fault}.");
+    Err((ErrorCode::InvalidReplicaAssignment, message))
+}
+
+/// A reassignment goes on while none of a partition's nodes leads it.
+pub(crate) fn list_reassignments(
+    broker: &mut Broker,
+    context: &Context,
+    request: &ListPartitionReassignmentsRequestData,
+) {
+    let is_asked = |name: &str, partition| {
+        request.topics.as_ref().is_none_or(|topics| {
+            topics
+                .iter()
+                .any(|it| it.name.as_str() == name && it.partition_indexes.contains(&partition))
+        })
+    };
+    let topics = broker.meta.topics().filter_map(|topic| {
+        let ongoing = (0..topic.partitions).filter_map(|partition| {
+            let id = PartitionId { topic_id: topic.id, partition };
+            let (assigned, leader) = (broker.assigned(id), broker.leader_of(id)?.node);
+            let goes_on = !assigned.is_empty() && !assigned.contains(&leader);
+            (goes_on && is_asked(topic.name.as_str(), partition)).then(|| {
+                OngoingPartitionReassignment {
+                    partition_index: partition,
+                    replicas: broker.replicas(id, leader).0,
+                    adding_replicas: assigned.to_vec(),
+                    removing_replicas: alloc::vec![leader],
+                    ..Default::default()
+                }
+            })
+        });
+        let partitions = Some(ongoing.collect::<Vec<_>>()).filter(|all| !all.is_empty())?;
+        Some(OngoingTopicReassignment {
+            name: topic.name.to_kafka(),
+            partitions,
+            ..Default::default()
+        })
+    });
+    let data =
+        ListPartitionReassignmentsResponseData { topics: topics.collect(), ..Default::default() };
+    broker.respond(context.id, Response::ListPartitionReassignments(data));
+}

@@ -1,0 +1,129 @@
+//! Log directories: every partition that a node leads is in the one directory that it has.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::alter_replica_log_dirs_request::AlterReplicaLogDir;
+use kacrab_protocol::generated::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use kacrab_protocol::generated::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use kacrab_protocol::generated::{
+    AlterReplicaLogDirsRequestData, AlterReplicaLogDirsResponseData, DescribeLogDirsRequestData,
+    DescribeLogDirsResponseData,
+};
+
+use super::clients::Broker;
+use super::context::Context;
+use super::repeated::keep_last;
+use crate::error::ErrorCode;
+use crate::types::{PartitionId, TopicPartition};
+use crate::wire::Response;
+
+/// What is answered for the size of a volume that nobody knows.
+const UNKNOWN_VOLUME_BYTES: i64 = -1;
+
+pub(crate) fn describe(
+    broker: &mut Broker,
+    context: &Context,
+    request: &DescribeLogDirsRequestData,
+) {
+    let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
+    let mut tell = |name: KafkaString, partitions: Vec<DescribeLogDirsPartition>| {
+        if !partitions.is_empty() {
+            topics.push(DescribeLogDirsTopic { name, partitions, ..Default::default() });
+        }
+    };
+    match &request.topics {
+        None => {
+            for topic in broker.meta.topics() {
+                let sizes = (0..topic.partitions).filter_map(|partition| {
+                    size(broker, PartitionId { topic_id: topic.id, partition })
+                });
+                tell(topic.name.to_kafka(), sizes.collect());
+            }
+        }
+        Some(asked) => {
+            let mut told = BTreeSet::new();
+            for one in asked {
+                let sizes = one.partitions.iter().filter_map(|&partition| {
+                    let to = TopicPartition::new(one.topic.as_str(), partition);
+                    let id = broker.meta.partition_id(&to)?;
+                    told.insert(id).then(|| size(broker, id))?
+                });
+                tell(one.topic.clone(), sizes.collect());
+            }
+        }
+    }
+    let dir = DescribeLogDirsResult {
+        log_dir: KafkaString::from(broker.config.log_dir.clone()),
+        topics,
+        total_bytes: UNKNOWN_VOLUME_BYTES,
+        usable_bytes: UNKNOWN_VOLUME_BYTES,
+        ..Default::default()
+    };
+    let data = DescribeLogDirsResponseData { results: alloc::vec![dir], ..Default::default() };
+    broker.respond(context.id, Response::DescribeLogDirs(data));
+}
+
+fn size(broker: &Broker, id: PartitionId) -> Option<DescribeLogDirsPartition> {
+    broker.partitions.get(&id)?;
+    Some(DescribeLogDirsPartition {
+        partition_index: id.partition,
+        partition_size: i64::try_from(broker.store.log_bytes(id)).unwrap_or(i64::MAX),
+        ..Default::default()
+    })
+}
+
+pub(crate) fn alter(
+    broker: &mut Broker,
+    context: &Context,
+    request: AlterReplicaLogDirsRequestData,
+) {
+    let moves = |dir: AlterReplicaLogDir| {
+        let is_known = dir.path.as_str() == broker.config.log_dir;
+        dir.topics.into_iter().map(move |topic| (is_known, topic))
+    };
+    let mut topics: Vec<_> = request.dirs.into_iter().flat_map(moves).collect();
+    keep_last(
+        &mut topics,
+        |(_, topic)| &topic.name,
+        |(_, topic)| &mut topic.partitions,
+        |index| *index,
+    );
+    let results = topics.iter().map(|(is_known, topic)| {
+        let partitions = topic.partitions.iter().map(|&partition_index| {
+            let to = TopicPartition::new(topic.name.as_str(), partition_index);
+            let code = match (is_known, broker.meta.partition_id(&to)) {
+                _ if !has_room_for_a_move(&to) => ErrorCode::InvalidTopicException,
+                (false, _) => ErrorCode::LogDirNotFound,
+                (true, None) => ErrorCode::UnknownTopicOrPartition,
+                (true, Some(_)) => ErrorCode::None,
+            };
+            AlterReplicaLogDirPartitionResult {
+                partition_index,
+                error_code: code.code(),
+                ..Default::default()
+            }
+        });
+        AlterReplicaLogDirTopicResult {
+            topic_name: topic.name.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    let results = results.collect();
+    let data = AlterReplicaLogDirsResponseData { results, ..Default::default() };
+    broker.respond(context.id, Response::AlterReplicaLogDirs(data));
+}
+
+/// A log that moves has a folder that is named after its partition, and longer.
+fn has_room_for_a_move(to: &TopicPartition) -> bool {
+    const FOLDER_BYTES_MAX: usize = 255;
+    const BEHIND_THE_NAME: usize = "-.0123456789abcdef0123456789abcdef-future".len();
+    let index = alloc::format!("{}", to.partition);
+    to.topic.as_str().len() + index.len() + BEHIND_THE_NAME <= FOLDER_BYTES_MAX
+}

@@ -1,0 +1,115 @@
+//! Messages for other members as Kafka's requests.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use kacrab_protocol::generated::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequestData,
+};
+
+use super::state::PeerMarker;
+use crate::broker::VerifyRequest;
+use crate::types::{Decision, TopicPartition};
+
+/// WriteTxnMarkers with the transaction's version in it.
+pub(super) const MARKERS_V2: i16 = 2;
+/// WriteTxnMarkers for members that do not know that.
+pub(super) const MARKERS_V1: i16 = 1;
+
+pub(super) fn transaction(asked: VerifyRequest) -> AddPartitionsToTxnTransaction {
+    AddPartitionsToTxnTransaction {
+        transactional_id: asked.transactional_id.into(),
+        producer_id: asked.producer_id,
+        producer_epoch: asked.producer_epoch,
+        verify_only: !asked.add,
+        topics: by_topic(&asked.partitions)
+            .into_iter()
+            .map(|(name, partitions)| AddPartitionsToTxnTopic {
+                name,
+                partitions,
+                ..Default::default()
+            })
+            .collect(),
+        ..Default::default()
+    }
+}
+
+pub(super) fn markers_request(markers: &[PeerMarker], version: i16) -> WriteTxnMarkersRequestData {
+    let markers = markers.iter().map(|PeerMarker { to, marker, .. }| WritableTxnMarker {
+        producer_id: marker.producer_id,
+        producer_epoch: marker.producer_epoch,
+        transaction_result: marker.decision == Decision::Commit,
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: if version >= MARKERS_V2 { marker.transaction_version } else { 0 },
+        topics: alloc::vec![WritableTxnMarkerTopic {
+            name: to.topic.to_kafka(),
+            partition_indexes: alloc::vec![to.partition],
+            ..Default::default()
+        }],
+        ..Default::default()
+    });
+    WriteTxnMarkersRequestData { markers: markers.collect(), ..Default::default() }
+}
+
+fn by_topic(partitions: &[TopicPartition]) -> Vec<(KafkaString, Vec<i32>)> {
+    let mut topics: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    for to in partitions {
+        topics.entry(to.topic.clone()).or_default().push(to.partition);
+    }
+    topics.into_iter().map(|(name, partitions)| (name.to_kafka(), partitions)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::txn::{MarkerToken, VerifyId};
+    use crate::types::Marker;
+
+    #[test]
+    fn a_marker_for_another_member_says_of_which_version_its_transaction_is_if_that_can_be_said() {
+        let marker = Marker {
+            producer_id: 7,
+            producer_epoch: 3,
+            decision: Decision::Commit,
+            coordinator_epoch: 5,
+            transaction_version: 2,
+        };
+        let abort = Marker { decision: Decision::Abort, ..marker };
+        let markers = [marker, abort].map(|marker| PeerMarker {
+            token: MarkerToken(1),
+            to: TopicPartition::new("t", 4),
+            marker,
+        });
+        for (version, transaction_version) in [(MARKERS_V2, 2), (MARKERS_V1, 0)] {
+            let request = markers_request(&markers, version);
+            for (one, commits) in request.markers.iter().zip([true, false]) {
+                assert_eq!((one.producer_id, one.producer_epoch), (7, 3));
+                assert_eq!((one.coordinator_epoch, one.transaction_result), (5, commits));
+                assert_eq!(one.transaction_version, transaction_version);
+                assert_eq!(one.topics[0].partition_indexes, [4]);
+            }
+            assert_eq!(request.markers.len(), 2);
+        }
+    }
+
+    #[test]
+    fn a_question_that_adds_nothing_only_verifies() {
+        for add in [false, true] {
+            let asked = transaction(VerifyRequest {
+                verify: VerifyId(1),
+                transactional_id: "x".into(),
+                producer_id: 7,
+                producer_epoch: 3,
+                partitions: ["t", "u"].map(|topic| TopicPartition::new(topic, 1)).to_vec(),
+                add,
+            });
+            assert_eq!(asked.verify_only, !add);
+            assert_eq!((asked.producer_id, asked.producer_epoch), (7, 3));
+            assert_eq!(asked.topics.len(), 2);
+        }
+    }
+}

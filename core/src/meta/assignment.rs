@@ -1,0 +1,46 @@
+//! Which nodes an operator wants a partition on: Kafka's `PartitionChangeRecord`, with its replicas alone.
+//!
+//! Only members over a bucket write it. The image passes over it; their part in the cluster obeys it.
+
+use alloc::vec::Vec;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::codec::{Reader, RecordFault, put_compact_length, put_uvarint};
+use crate::types::{PartitionId, TopicId};
+
+/// The record's api key.
+pub(crate) const PARTITION_CHANGE: u32 = 5;
+const FRAME: [u32; 3] = [1, PARTITION_CHANGE, 0];
+const REPLICAS_TAG: u32 = 2;
+
+/// The record that assigns a partition to these nodes; to none, and it may be anywhere.
+pub(crate) fn encode(id: PartitionId, nodes: &[i32]) -> Bytes {
+    let (mut out, mut field) = (BytesMut::new(), BytesMut::new());
+    FRAME.into_iter().for_each(|number| put_uvarint(&mut out, number));
+    out.put_i32(id.partition);
+    out.put_u128(id.topic_id.0);
+    put_compact_length(&mut field, nodes.len());
+    nodes.iter().for_each(|node| field.put_i32(*node));
+    let length = u32::try_from(field.len()).expect("each node is named once");
+    [1, REPLICAS_TAG, length].into_iter().for_each(|number| put_uvarint(&mut out, number));
+    out.put_slice(&field);
+    out.freeze()
+}
+
+/// Reads one.
+pub(crate) fn decode(record: &[u8]) -> Result<(PartitionId, Vec<i32>), RecordFault> {
+    let mut reader = Reader::new(record);
+    for _ in FRAME {
+        reader.uvarint()?;
+    }
+    let id = PartitionId { partition: reader.i32()?, topic_id: TopicId(reader.uuid()?) };
+    let mut nodes = Vec::new();
+    reader.tagged(|tag, mut field| {
+        if tag == REPLICAS_TAG {
+            nodes = field.compact_array(Reader::i32)?;
+        }
+        Ok(())
+    })?;
+    Ok((id, nodes))
+}

@@ -1,0 +1,175 @@
+//! A node that keeps its logs in a bucket: the broker, and its part in the cluster, as one.
+//!
+//! What the broker asks of the cluster goes to its [`Membership`], and the news come back as if they
+//! were inputs. What it says to anybody else passes the [`gate`].
+
+mod gate;
+
+use self::gate::Gate;
+use crate::api::Broker;
+use crate::cluster::{
+    ClusterInput, ClusterOutput, Membership, MembershipConfig, NodeState, PeerRequestId, Said,
+    Told, greeting,
+};
+use crate::io::{FileError, FileOp, FileOutcome, Input, Output, Ticket};
+use crate::time::Now;
+
+/// Added to the numbers of what its part in the cluster has under way; the broker's are never as high.
+const OF_MEMBERSHIP: u64 = 1 << 63;
+
+/// Its part in the cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Shared {
+    pub(super) membership: Membership,
+    gate: Gate,
+    /// Where the metadata end, while the broker works off a change of its own.
+    changed: Option<u64>,
+    /// It is to stop, once others lead.
+    stopping: bool,
+}
+
+impl Shared {
+    pub(super) fn new(broker: &mut Broker) -> Self {
+        let config = MembershipConfig::new(&broker.config, broker.meta.plan_founding());
+        let membership = Membership::new(config);
+        Self { membership, gate: Gate::default(), changed: None, stopping: false }
+    }
+
+    /// Takes what is for the cluster; gives back what is for the broker.
+    pub(super) fn takes(&mut self, broker: &mut Broker, now: Now, input: Input) -> Option<Input> {
+        let membership = &mut self.membership;
+        membership.look_at_clocks(now);
+        match input {
+            Input::Cluster(input) => match *input {
+                ClusterInput::Bucket { ticket, result } => {
+                    membership.bucket_answered(now.at, ticket, result)
+                }
+                ClusterInput::Answer { id, result } if id.0 >= OF_MEMBERSHIP => {
+                    membership.greeting_ended(now.at, id.0 - OF_MEMBERSHIP, result.is_ok());
+                }
+                other => return Some(Input::Cluster(other.into())),
+            },
+            Input::JobDone { ticket, done } if ticket.0 >= OF_MEMBERSHIP => {
+                membership.job_done(ticket.0 - OF_MEMBERSHIP, done);
+            }
+            Input::Request { id, conn, ref request, .. } => {
+                if let Some(end) = greeting::read(request).filter(|_| broker.may_be_member(conn)) {
+                    membership.greeted(now.at, id, end);
+                    return None;
+                }
+                self.gate.asked(id, conn);
+                broker.set_behind(membership.is_behind());
+                return (!membership.is_cut_off(now.at)).then_some(input);
+            }
+            Input::ConnectionClosed { conn } => {
+                self.gate.closed(conn);
+                return Some(input);
+            }
+            // Others lead first.
+            Input::Stop if !self.stopping => {
+                self.stopping = true;
+                membership.leave();
+            }
+            other => return Some(other),
+        }
+        None
+    }
+
+    pub(super) fn poll_output(&mut self, broker: &mut Broker, now: Now) -> Option<Output> {
+        loop {
+            match self.gate.poll() {
+                // It was given up while it waited, and may have been sent again since.
+                Some(Output::Cluster(ClusterOutput::Request { id, .. })) if !broker.awaits(id) => {
+                    continue;
+                }
+                Some(output) => return Some(output),
+                None => {}
+            }
+            if let Some(output) = broker.poll_output(now) {
+                self.broker_says(broker, now, output);
+                continue;
+            }
+            self.changed = None;
+            while let Some((id, records)) = broker.poll_proposal() {
+                self.membership.propose(id, records);
+            }
+            let node = NodeState {
+                open: &broker.partitions,
+                has_more: broker.has_turns_to_come(),
+                is_importing: broker.imports_wait(),
+            };
+            if let Some(said) = self.membership.poll(now.at, node) {
+                if let Some(output) = self.membership_says(broker, now, said) {
+                    return Some(output);
+                }
+                broker.end_input();
+                continue;
+            }
+            self.gate.release(now.at, broker, &self.membership);
+            if self.membership.is_cut_off(now.at) {
+                self.gate.dismiss_all();
+            }
+            if self.gate.is_drained() {
+                if !(self.stopping && self.membership.has_left()) {
+                    return None;
+                }
+                self.stopping = false;
+                broker.stop();
+                broker.end_input();
+            }
+        }
+    }
+
+    fn broker_says(&mut self, broker: &Broker, now: Now, output: Output) {
+        let output = match output {
+            Output::Cluster(output) => {
+                self.membership.node_says(now.at, output).map(Output::Cluster)
+            }
+            Output::File { ticket, op: FileOp::Read { path, position, length } }
+                if self.membership.reads(ticket.0, &path, (position, length)) =>
+            {
+                None
+            }
+            output => Some(output),
+        };
+        if let Some(output) = output {
+            self.gate.take(now.at, output, self.changed, (broker, &self.membership));
+        }
+    }
+
+    fn membership_says(&mut self, broker: &mut Broker, now: Now, said: Said) -> Option<Output> {
+        match said {
+            Said::Op(ticket, op) => {
+                return Some(Output::Cluster(ClusterOutput::Bucket { ticket, op }));
+            }
+            Said::Fault(reason) => return Some(Output::Fault { reason }),
+            Said::Job(number, job) => {
+                return Some(Output::Job { ticket: Ticket(OF_MEMBERSHIP + number), job });
+            }
+            Said::Greeting(number, to) => {
+                let (id, version) = (PeerRequestId(OF_MEMBERSHIP + number), greeting::VERSION);
+                let request =
+                    greeting::request(broker.config.node_id, self.membership.metadata_end()).into();
+                return Some(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
+            }
+            Said::GreetedBack(id) => {
+                return Some(Output::Respond { id, response: greeting::response() });
+            }
+            Said::Read(ticket, read) => {
+                let result = read.map(FileOutcome::Bytes).ok_or(FileError::NotFound);
+                broker.store.done(now, Ticket(ticket), result);
+            }
+            Said::News(told) => {
+                match told {
+                    Told::Fell => self.gate.fall(),
+                    Told::Metadata { proposal: Some(_), .. } => {
+                        self.changed = Some(self.membership.metadata_end())
+                    }
+                    _ => {}
+                }
+                broker.hear(told);
+            }
+        }
+        None
+    }
+}

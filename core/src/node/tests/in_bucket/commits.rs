@@ -1,0 +1,101 @@
+//! What a transaction waits for, and what nobody hears of before it is in the bucket.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::crowd::Crowd;
+use crate::node::tests::verbs::{
+    ABORT, COMMIT, LONG_MS, Who, batch, end, ended, init, produce, produced,
+};
+
+const CREATION_MS: u64 = 200;
+
+/// Two members and a producer; its coordinator, a partition that this leads, and one of the other's.
+fn pair() -> (Crowd, Who, i32, [String; 2]) {
+    let mut crowd = Crowd::start(&[1, 2]);
+    crowd.create(2, &[]);
+    let (who, node) = (crowd.init("a"), crowd.coordinator("a"));
+    (crowd, who, node, [node - 1, 2 - node].map(|at| format!("t-{at}")))
+}
+
+/// One transaction; for how many objects in turn it waited.
+fn commit(crowd: &mut Crowd, who: &mut Who, node: i32, to: &str) -> u64 {
+    let began = crowd.now.at;
+    crowd.write(to, Some("a"), *who, 0).unwrap();
+    *who = ended(crowd.ask(node, 5, end("a", *who, COMMIT))).unwrap();
+    crowd.now.at.ms_since(began) / CREATION_MS
+}
+
+#[test]
+fn a_transaction_on_its_coordinators_partitions_is_two_objects() {
+    let (mut crowd, mut who, node, [own, _]) = pair();
+    crowd.creation_ms = CREATION_MS;
+    crowd.asked.clear();
+    for count in 1..=3 {
+        assert_eq!(commit(&mut crowd, &mut who, node, &own), 2);
+        assert_eq!(crowd.read(&own, 0).len(), count, "its marker came with the decision");
+    }
+    assert_eq!(crowd.count("create", ""), 6);
+}
+
+#[test]
+fn another_members_partition_takes_one_object_more_and_the_next_transaction_waits_for_its_marker() {
+    let (mut crowd, mut who, node, [_, others]) = pair();
+    crowd.creation_ms = CREATION_MS;
+    assert_eq!([(); 3].map(|()| commit(&mut crowd, &mut who, node, &others)), [3, 4, 4]);
+}
+
+#[test]
+fn a_hundred_producers_share_their_objects() {
+    let (mut crowd, ..) = pair();
+    let ids = (0..100).map(|number| format!("p{number}"));
+    let all: Vec<_> = ids.map(|id| (crowd.init(&id), crowd.coordinator(&id), id)).collect();
+    crowd.creation_ms = CREATION_MS;
+    (0..8).for_each(|at| _ = crowd.put(["t-0", "t-1"][at % 2], 0, 1));
+    crowd.asked.clear();
+    let write =
+        |(who, _, id): &(Who, i32, String)| produce(12, Some(id), "t-1", batch(*who, 0, 1, true));
+    for id in all.iter().map(|one| crowd.member(2).send(12, write(one))).collect::<Vec<_>>() {
+        produced(crowd.answer(2, id)).unwrap();
+    }
+    let ends = all
+        .iter()
+        .map(|(who, node, id)| (*node, crowd.member(*node).send(5, end(id, *who, COMMIT))));
+    for (node, id) in ends.collect::<Vec<_>>() {
+        ended(crowd.answer(node, id)).unwrap();
+    }
+    crowd.pass_ms(4 * CREATION_MS);
+    assert_eq!(crowd.read("t-1", 4).len(), 100);
+    assert!(crowd.count("create", "") <= 12, "{}", crowd.count("create", ""));
+}
+
+#[test]
+fn nobody_hears_of_a_decision_that_never_reaches_the_bucket() {
+    let (mut crowd, who, node, both) = pair();
+    for to in &both {
+        crowd.write(to, Some("a"), who, 0).unwrap();
+    }
+    crowd.cut_off = Some(node);
+    let asked = crowd.member(node).send(5, end("a", who, COMMIT));
+    for ms in [1_000, 7_000] {
+        crowd.pass_ms(ms);
+        both.iter().for_each(|to| assert_eq!(crowd.read(to, 0), [], "{to}"));
+    }
+    assert!(crowd.member(node).was_dismissed(asked));
+    crowd.cut_off = None;
+    crowd.pass_ms(2_000);
+    assert!(ended(crowd.ask(3 - node, 5, end("a", who, ABORT))).is_ok(), "it was open");
+    both.iter().for_each(|to| assert_eq!(crowd.read(to, 0), [], "{to}"));
+}
+
+#[test]
+fn nobody_is_refused_for_a_fence_that_never_reaches_the_bucket() {
+    let (mut crowd, who, node, [own, _]) = pair();
+    crowd.cut_off = Some(node);
+    crowd.member(node).send(4, init(Some("a"), LONG_MS, Who::NOBODY));
+    let asked = crowd.member(node).send(12, produce(12, Some("a"), &own, batch(who, 0, 1, true)));
+    crowd.pass_ms(8_000);
+    assert!(crowd.member(node).was_dismissed(asked));
+    assert_eq!(crowd.write(&own, Some("a"), who, 0), Ok(0));
+}

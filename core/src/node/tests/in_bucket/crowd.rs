@@ -1,0 +1,269 @@
+//! Members, their bucket, and the requests between them.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::batch::{BatchBuilder, Screened};
+use crate::cluster::{
+    BucketOp, BucketSilent, BucketTicket, ClusterInput, ClusterOutput, PeerError, PeerRequestId,
+};
+use crate::config::BrokerConfig;
+use crate::io::{Input, RequestId};
+use crate::memory::Bucket;
+use crate::node::testing::Bench;
+use crate::node::tests::looks::{COMMITTED, fetch_request, fetched};
+use crate::node::tests::verbs::{
+    LONG_MS, Who, batch, create_topics, find_coordinator, init, inited, produce, produced, split,
+};
+use crate::time::{Now, Timestamp};
+use crate::types::{TRANSACTION_STATE_TOPIC, TopicPartition};
+use crate::wire::{Request, Response};
+
+/// Time passes in steps of so many ms.
+const STEP_MS: u64 = 10;
+
+pub(super) struct Crowd {
+    /// By `node.id`, unless a test says otherwise.
+    pub(super) members: BTreeMap<i32, Bench>,
+    pub(super) bucket: Bucket,
+    /// What the bucket was asked for: the kind of operation, and the name.
+    pub(super) asked: Vec<(&'static str, String)>,
+    /// How long a creation takes.
+    pub(super) creation_ms: u64,
+    /// A member that gets no answer from the bucket.
+    pub(super) cut_off: Option<i32>,
+    /// A member whose requests to others, and theirs to it, are never heard of again.
+    pub(super) alone: Option<i32>,
+    pub(super) now: Now,
+    /// The settings of those who join.
+    pub(super) settings: fn(&mut BrokerConfig),
+    creations: VecDeque<(Timestamp, i32, BucketTicket, BucketOp)>,
+    under_way: Vec<(i32, PeerRequestId, i32, RequestId)>,
+    lives: u128,
+}
+
+impl Crowd {
+    pub(super) fn start(nodes: &[i32]) -> Self {
+        Self::with(nodes, |_| {})
+    }
+
+    pub(super) fn with(nodes: &[i32], settings: fn(&mut BrokerConfig)) -> Self {
+        let mut crowd = Self {
+            members: BTreeMap::new(),
+            bucket: Bucket::default(),
+            asked: Vec::new(),
+            creation_ms: 0,
+            cut_off: None,
+            alone: None,
+            now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
+            settings,
+            creations: VecDeque::new(),
+            under_way: Vec::new(),
+            lives: 0,
+        };
+        nodes.iter().for_each(|node| crowd.join(*node));
+        crowd
+    }
+
+    /// Starts a process.
+    pub(super) fn begin(&mut self, node: i32) {
+        self.lives += 1;
+        self.members
+            .insert(node, Bench::in_bucket(node, self.lives << 64, self.now, self.settings));
+    }
+
+    pub(super) fn join(&mut self, node: i32) {
+        self.begin(node);
+        self.pass_ms(STEP_MS);
+        assert!(self.members[&node].ready, "{:?}", self.members[&node].faults);
+    }
+
+    /// SIGTERM.
+    pub(super) fn stop(&mut self, node: i32) {
+        self.member(node).input(Input::Stop);
+        self.pass_ms(STEP_MS + 4 * self.creation_ms);
+        assert!(self.members.remove(&node).unwrap().stopped);
+    }
+
+    pub(super) fn member(&mut self, node: i32) -> &mut Bench {
+        self.members.get_mut(&node).unwrap()
+    }
+
+    /// Does what the members ask for until they ask no more.
+    fn settle(&mut self) {
+        loop {
+            let mut moved = false;
+            for node in self.members.keys().copied().collect::<Vec<_>>() {
+                for output in core::mem::take(&mut self.member(node).wanted) {
+                    moved = true;
+                    self.serve(node, output);
+                }
+            }
+            while let Some((_, node, ticket, op)) =
+                self.creations.pop_front_if(|(at, ..)| *at <= self.now.at)
+            {
+                moved = true;
+                self.perform(node, ticket, op);
+            }
+            for (from, id, to, request) in core::mem::take(&mut self.under_way) {
+                let result = match self.members.get_mut(&to) {
+                    Some(member) if !member.was_dismissed(request) => member.take(request).map(Ok),
+                    _ => Some(Err(PeerError::Disconnected)),
+                };
+                moved |= result.is_some();
+                match result {
+                    Some(result) => self.tell(from, ClusterInput::Answer { id, result }),
+                    None => self.under_way.push((from, id, to, request)),
+                }
+            }
+            if !moved {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn tell(&mut self, node: i32, input: ClusterInput) {
+        if let Some(member) = self.members.get_mut(&node) {
+            member.input(Input::Cluster(Box::new(input)));
+        }
+    }
+
+    fn serve(&mut self, node: i32, output: ClusterOutput) {
+        match output {
+            ClusterOutput::Bucket { ticket, op: op @ BucketOp::Create { .. } } => {
+                self.creations.push_back((
+                    self.now.at.after_ms(self.creation_ms),
+                    node,
+                    ticket,
+                    op,
+                ));
+            }
+            ClusterOutput::Bucket { ticket, op } => self.perform(node, ticket, op),
+            ClusterOutput::Request { to, .. } if [Some(node), Some(to)].contains(&self.alone) => {}
+            ClusterOutput::Request { id, to, version, request } => {
+                let sent = self.members.get_mut(&to).map(|it| it.send_over(99, version, *request));
+                self.under_way.push((node, id, to, sent.unwrap_or(RequestId(0))));
+            }
+            other => panic!("the bucket takes the place of this: {other:?}"),
+        }
+    }
+
+    fn perform(&mut self, node: i32, ticket: BucketTicket, op: BucketOp) {
+        self.asked.push((op.name(), op.key().into()));
+        let result = if self.cut_off == Some(node) {
+            Err(BucketSilent)
+        } else {
+            Ok(self.bucket.perform(op))
+        };
+        self.tell(node, ClusterInput::Bucket { ticket, result });
+    }
+
+    /// How often the bucket was asked for something of names that begin so.
+    pub(super) fn count(&self, op: &str, front: &str) -> usize {
+        self.asked.iter().filter(|(name, key)| *name == op && key.starts_with(front)).count()
+    }
+
+    /// Bytes of the objects in a folder.
+    pub(super) fn bytes(&self, folder: &str) -> usize {
+        self.bucket.in_folder(folder).map(|(_, bytes)| bytes.len()).sum()
+    }
+
+    pub(super) fn pass_ms(&mut self, ms: u64) {
+        for _ in 0..ms.div_ceil(STEP_MS) {
+            self.members.values_mut().for_each(|member| member.pass_ms(STEP_MS));
+            self.now.at = self.now.at.after_ms(STEP_MS);
+            self.now.wall_ms += STEP_MS.cast_signed();
+            self.settle();
+        }
+    }
+
+    /// Asks a member, and lets time pass until it has answered.
+    pub(super) fn ask(&mut self, node: i32, version: i16, request: Request) -> Response {
+        let id = self.member(node).send(version, request);
+        self.answer(node, id)
+    }
+
+    pub(super) fn answer(&mut self, node: i32, id: RequestId) -> Response {
+        for _ in 0..3_000 {
+            self.settle();
+            if let Some(answer) = self.member(node).take(id) {
+                return answer;
+            }
+            self.pass_ms(STEP_MS);
+        }
+        panic!("no answer");
+    }
+
+    /// Creates the topic `t` through the last member.
+    pub(super) fn create(&mut self, partitions: i32, configs: &[(&str, &str)]) {
+        let node = *self.members.keys().next_back().unwrap();
+        let response = self.ask(node, 7, create_topics("t", partitions, configs));
+        let Response::CreateTopics(data) = response else { panic!("{response:?}") };
+        assert_eq!(data.topics[0].error_code, 0, "{:?}", data.topics[0].error_message);
+    }
+
+    /// Who leads a partition, as the first member has it that reaches the bucket.
+    pub(super) fn leader(&self, to: &str) -> i32 {
+        let (topic, partition) = split(to);
+        let (_, member) =
+            self.members.iter().find(|(node, _)| Some(**node) != self.cut_off).unwrap();
+        let broker = &member.node.broker;
+        let id = broker.meta.partition_id(&TopicPartition::new(topic, partition));
+        broker.leader_of(id.expect("it is known")).expect("somebody leads it").node
+    }
+
+    /// Writes one record; its offset.
+    pub(super) fn write(
+        &mut self,
+        to: &str,
+        txn: Option<&str>,
+        who: Who,
+        sequence: i32,
+    ) -> Result<i64, i16> {
+        let request = produce(12, txn, to, batch(who, sequence, 1, txn.is_some()));
+        produced(self.ask(self.leader(to), 12, request))
+    }
+
+    /// A Produce of one record of so many bytes, with the time of now; without bytes it is a tombstone.
+    pub(super) fn record(&self, to: &str, key: i64, bytes: usize) -> Request {
+        let mut batch = BatchBuilder::new(self.now.wall_ms);
+        let value = alloc::vec![b'x'; bytes];
+        batch.push(Some(&key.to_be_bytes()), (bytes > 0).then_some(&value[..]), &[]);
+        produce(12, None, to, Screened::Batch(batch.build()))
+    }
+
+    /// Writes such a record; its offset.
+    pub(super) fn put(&mut self, to: &str, key: i64, bytes: usize) -> i64 {
+        produced(self.ask(self.leader(to), 12, self.record(to, key, bytes))).unwrap()
+    }
+
+    /// The offsets of the records that a reader of committed ones gets from an offset on.
+    pub(super) fn read(&mut self, to: &str, mut from: i64) -> Vec<i64> {
+        let mut all = Vec::new();
+        loop {
+            let mut request = fetch_request(COMMITTED, &[(to, from)]);
+            request.max_bytes = 50_000;
+            let seen = fetched(self.ask(self.leader(to), 12, Request::Fetch(request))).remove(0);
+            assert_eq!(seen.code, 0, "from {from}");
+            let Some(last) = crate::batch::batches(seen.bytes).last() else { return all };
+            all.extend(seen.visible);
+            from = last.unwrap().header().last_offset() + 1;
+        }
+    }
+
+    /// The member that coordinates a transactional id.
+    pub(super) fn coordinator(&mut self, id: &str) -> i32 {
+        let node = *self.members.keys().find(|node| Some(**node) != self.cut_off).unwrap();
+        self.ask(node, 4, find_coordinator(id, 1));
+        let partition = self.members[&node].node.broker.txn.partition_of(id);
+        self.leader(&format!("{TRANSACTION_STATE_TOPIC}-{partition}"))
+    }
+
+    pub(super) fn init(&mut self, txn: &str) -> Who {
+        let node = self.coordinator(txn);
+        inited(self.ask(node, 4, init(Some(txn), LONG_MS, Who::NOBODY))).unwrap()
+    }
+}

@@ -1,0 +1,220 @@
+//! Members come, go, die and are cut off.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::crowd::Crowd;
+use crate::cluster::{BucketOutcome, ClusterInput, ClusterOutput};
+use crate::error::ErrorCode;
+use crate::node::tests::looks::{COMMITTED, fetch_request};
+use crate::node::tests::verbs::{COMMIT, create_topics, end, ended, produced};
+use crate::wire::Request;
+
+/// A lease, its tenth, and the time between two looks.
+const NOTICED_MS: u64 = 7_200;
+
+#[test]
+fn what_a_member_acknowledged_is_there_when_others_lead_after_it_died() {
+    let mut crowd = Crowd::start(&[1, 2, 3]);
+    crowd.create(3, &[]);
+    let who = crowd.init("a");
+    let dead = crowd.leader("t-2");
+    assert_eq!(crowd.write("t-2", Some("a"), who, 0), Ok(0));
+    crowd.members.remove(&dead);
+    crowd.pass_ms(NOTICED_MS);
+    assert_ne!(crowd.leader("t-2"), dead);
+    assert_eq!(crowd.write("t-2", Some("a"), who, 0), Ok(0), "it is known to be there");
+    assert_eq!(crowd.write("t-2", Some("a"), who, 1), Ok(1));
+    let node = crowd.coordinator("a");
+    assert!(ended(crowd.ask(node, 5, end("a", who, COMMIT))).is_ok());
+    assert_eq!(crowd.read("t-2", 0), [0, 1]);
+}
+
+#[test]
+fn a_member_that_is_cut_off_sends_its_clients_elsewhere_and_joins_again() {
+    let mut crowd = Crowd::start(&[1, 2]);
+    crowd.create(2, &[]);
+    assert_eq!((crowd.leader("t-0"), crowd.put("t-0", 0, 1)), (1, 0));
+    crowd.cut_off = Some(1);
+    let request = crowd.record("t-0", 0, 1);
+    let unheard = crowd.member(1).send(12, request);
+    crowd.pass_ms(NOTICED_MS);
+    assert!(crowd.member(1).was_dismissed(unheard));
+    assert!(!crowd.member(1).node.view().is_in_bucket());
+    assert_eq!(crowd.put("t-0", 0, 1), 1);
+    crowd.cut_off = None;
+    crowd.pass_ms(10_000);
+    assert_eq!(crowd.leader("t-0") + crowd.leader("t-1"), 3, "it leads one of them again");
+    assert_eq!(crowd.read("t-0", 0), [0, 1]);
+}
+
+#[test]
+fn what_waits_for_a_bucket_that_is_away_is_bounded() {
+    let mut crowd = Crowd::start(&[1]);
+    crowd.create(1, &[]);
+    crowd.cut_off = Some(1);
+    let request = crowd.record("t-0", 0, 100_000);
+    let sent: Vec<_> = (0..50).map(|_| crowd.member(1).send(12, request.clone())).collect();
+    crowd.pass_ms(1_000);
+    let lag = crowd.member(1).node.view().lag();
+    assert!((2_000_000..2_300_000).contains(&lag.bytes) && lag.ms > 500, "{lag:?}");
+    assert_eq!(produced(crowd.answer(1, sent[49])), Err(ErrorCode::NotEnoughReplicas.code()));
+    crowd.cut_off = None;
+    assert_eq!(produced(crowd.answer(1, sent[0])), Ok(0));
+}
+
+#[test]
+fn a_machine_that_was_suspended_answers_nothing_from_memory() {
+    let mut crowd = Crowd::start(&[1, 2]);
+    crowd.create(1, &[]);
+    let mut asleep = crowd.members.remove(&1).unwrap();
+    crowd.pass_ms(NOTICED_MS);
+    crowd.put("t-0", 0, 1);
+    asleep.now.wall_ms = crowd.now.wall_ms;
+    let asked = asleep.send(12, Request::Fetch(fetch_request(COMMITTED, &[("t-0", 0)])));
+    crowd.members.insert(1, asleep);
+    crowd.pass_ms(100);
+    assert!(crowd.member(1).was_dismissed(asked));
+}
+
+#[test]
+fn the_first_seal_of_a_life_stays_when_the_metadata_name_a_second_one() {
+    let mut crowd = Crowd::start(&[1, 2, 3]);
+    let journal = |crowd: &Crowd, life: &str| -> Vec<String> {
+        let keys = crowd.bucket.objects.keys();
+        keys.filter(|key| key.contains(&format!("-{life}/journal/"))).cloned().collect()
+    };
+    let lives =
+        crowd.bucket.in_folder("lives").map(|(key, _)| key.split(['-', '/']).nth(2).unwrap());
+    let mut lives: Vec<String> = lives.map(String::from).collect();
+    lives.sort();
+    crowd.members.remove(&2);
+    crowd.stop(3);
+    // A watcher that did not live to say so has sealed it, and an object that was on its way came after.
+    let (first, seal) =
+        (journal(&crowd, &lives[1]).remove(0), journal(&crowd, &lives[2]).remove(1));
+    let name = |number| format!("{}{number}", &first[..first.len() - 1]);
+    for (number, like) in [(1, &seal), (2, &first)] {
+        crowd.bucket.objects.insert(name(number), crowd.bucket.objects[like].clone());
+    }
+    crowd.pass_ms(60_000);
+    assert_eq!(journal(&crowd, &lives[1]), [name(1), name(3)]);
+}
+
+#[test]
+fn a_member_that_no_other_reaches_leads_nothing_until_they_do() {
+    let mut crowd = Crowd::start(&[1, 2, 3]);
+    crowd.create(3, &[]);
+    let who = crowd.init("a");
+    for to in ["t-0", "t-1", "t-2"] {
+        crowd.write(to, Some("a"), who, 0).unwrap();
+    }
+    let node = crowd.coordinator("a");
+    let alone = node % 3 + 1;
+    crowd.alone = Some(alone);
+    ended(crowd.ask(node, 5, end("a", who, COMMIT))).unwrap();
+    crowd.pass_ms(NOTICED_MS);
+    for to in ["t-0", "t-1", "t-2"] {
+        assert_eq!(crowd.read(to, 0), [0], "its marker has come");
+    }
+    assert_eq!(crowd.member(alone).node.view().partitions().count(), 0);
+    crowd.alone = None;
+    crowd.pass_ms(20_000);
+    assert_eq!(crowd.member(alone).node.view().partitions().count(), 2);
+}
+
+#[test]
+fn who_is_left_when_the_others_die_does_not_step_aside() {
+    let mut crowd = Crowd::start(&[1, 2, 3]);
+    crowd.create(1, &[]);
+    crowd.pass_ms(3_000);
+    crowd.members.retain(|node, _| *node == 1);
+    for offset in 0..100 {
+        assert_eq!(crowd.put("t-0", 0, 1), offset);
+        crowd.pass_ms(100);
+    }
+}
+
+#[test]
+fn who_stops_hands_over_a_thousand_partitions_with_a_few_requests() {
+    let mut crowd = Crowd::start(&[1]);
+    crowd.create(1_000, &[]);
+    let all = || (0..1_000).map(|at| format!("t-{at}"));
+    all().for_each(|to| assert_eq!(crowd.put(&to, 0, 1), 0));
+    crowd.join(2);
+    crowd.asked.clear();
+    crowd.stop(1);
+    assert!(crowd.asked.len() < 300, "{}", crowd.asked.len());
+    all().for_each(|to| assert_eq!(crowd.put(&to, 0, 1), 1));
+}
+
+#[test]
+fn a_second_process_with_an_id_waits_until_the_first_is_silent() {
+    let mut crowd = Crowd::start(&[1]);
+    crowd.create(1, &[]);
+    crowd.settings = |config| config.node_id = 1;
+    crowd.begin(2);
+    crowd.pass_ms(20_000);
+    assert!(!crowd.member(2).ready);
+    assert_eq!(crowd.put("t-0", 0, 1), 0);
+    crowd.cut_off = Some(1);
+    crowd.pass_ms(10_000);
+    crowd.cut_off = None;
+    crowd.pass_ms(20_000);
+    assert_eq!([1, 2].map(|at| crowd.member(at).node.view().is_in_bucket()), [false, true]);
+    assert_eq!(produced(crowd.ask(2, 12, crowd.record("t-0", 0, 1))), Ok(1));
+}
+
+#[test]
+fn a_bucket_that_creates_what_exists_is_refused() {
+    let mut crowd = Crowd::start(&[]);
+    crowd.begin(1);
+    for _ in 0..2 {
+        let Some(ClusterOutput::Bucket { ticket, .. }) = crowd.member(1).wanted.pop() else {
+            panic!("it asks nothing")
+        };
+        crowd.tell(1, ClusterInput::Bucket { ticket, result: Ok(BucketOutcome::Done) });
+    }
+    crowd.pass_ms(1_000);
+    assert!(!crowd.member(1).ready && crowd.member(1).faults[0].contains("exists already"));
+}
+
+#[test]
+fn a_bucket_with_somebody_elses_objects_is_refused() {
+    let mut crowd = Crowd::start(&[]);
+    crowd.bucket.objects.insert(format!("metadata/{:020}", 0), "a stranger's".into());
+    crowd.begin(1);
+    crowd.pass_ms(1_000);
+    assert!(!crowd.member(1).ready && crowd.member(1).faults[0].contains("not of Verdict"));
+    assert_eq!(crowd.bucket.objects.len(), 1);
+}
+
+#[test]
+fn a_start_reads_few_objects_however_many_changes_there_were() {
+    let mut crowd = Crowd::start(&[1]);
+    for number in 0..400 {
+        crowd.ask(1, 7, create_topics(&format!("t{number}"), 1, &[]));
+    }
+    for (node, reads_max) in [(2, 60), (3, 400), (4, 60)] {
+        // Who misses a volume writes it.
+        crowd.bucket.objects.retain(|key, _| node != 3 || *key != format!("volumes/{:020}", 1));
+        crowd.asked.clear();
+        crowd.join(node);
+        assert_eq!(crowd.member(node).node.broker.meta.topic_count(), 400);
+        assert!(crowd.count("get", "metadata/") < reads_max, "{}", crowd.count("get", "metadata/"));
+    }
+}
+
+#[test]
+fn what_an_idle_member_asks_of_the_bucket_does_not_grow_with_their_number() {
+    for count in [10, 100] {
+        let mut crowd = Crowd::start(&(1..=count).collect::<Vec<_>>());
+        crowd.pass_ms(6_000);
+        crowd.asked.clear();
+        crowd.pass_ms(30_000);
+        let each = |op| 2 * crowd.count(op, "") / crowd.members.len();
+        let minute = (each("create"), each("list"), each("get") + each("read"));
+        assert!(minute.0 <= 30 && minute.1 <= 1 && minute.2 <= 330, "{count}: {minute:?}");
+    }
+}

@@ -59,6 +59,8 @@ mod messages;
 mod meters;
 #[cfg(not(madsim))]
 pub mod mirror;
+#[cfg(not(madsim))]
+mod moving;
 mod node_loop;
 #[cfg(not(madsim))]
 mod notify;

@@ -52,7 +52,8 @@ pub enum BucketOp {
 
 impl BucketOp {
     /// Asks whether an object is there, without its bytes.
-    pub(crate) const fn look_for(key: String) -> Self {
+    #[must_use]
+    pub const fn look_for(key: String) -> Self {
         Self::Read { key, position: 0, length: 1 }
     }
 
@@ -99,7 +100,8 @@ pub enum BucketOutcome {
 
 impl BucketOutcome {
     /// What was read, if anything was.
-    pub(crate) fn into_bytes(self) -> Option<Bytes> {
+    #[must_use]
+    pub fn into_bytes(self) -> Option<Bytes> {
         if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
     }
 }

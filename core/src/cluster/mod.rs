@@ -12,6 +12,7 @@
 //! | [`logs`] | checkpoints, the objects of a log, takeovers |
 //! | [`metadata`] | who is there and who leads what |
 //! | [`membership`] | all of these as one machine |
+//! | [`moving`] | a data directory into a bucket, and out again |
 
 mod bucket;
 mod chain;
@@ -21,6 +22,7 @@ mod keys;
 mod logs;
 mod membership;
 mod metadata;
+pub mod moving;
 mod told;
 
 use alloc::string::String;

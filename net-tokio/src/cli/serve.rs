@@ -14,6 +14,7 @@ use super::{
 };
 use crate::files::{DataDir, DiskFiles};
 use crate::listeners::{host_and_port, reachable};
+use crate::moving::move_in;
 use crate::notify;
 use crate::rig::SETTINGS;
 use crate::serve::{Env, Phase, serve};
@@ -48,7 +49,8 @@ pub(super) struct Flags {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Be one of several brokers that keep everything in this bucket: s3://NAME, gs://NAME, az://NAME
-    /// or a folder. The data directory is a cache then, emptied at each start
+    /// or a folder. The data directory is a cache then; that of a broker that was alone moves into a
+    /// new bucket first
     #[arg(long, value_name = "BUCKET", conflicts_with = "ephemeral")]
     bucket: Option<String>,
     /// Which of them this one is: a number that no other has [default: node.id of the settings]
@@ -97,7 +99,9 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), Failure>
         None
     };
     let given = match settings.bucket() {
-        Some(bucket) => member::cache_dir(args.data.as_deref(), &settings, bucket)?,
+        Some(bucket) => {
+            move_in(&member::cache_dir(args.data.as_deref(), &settings, bucket)?, bucket)?
+        }
         None => data_dir(&args, &settings)?,
     };
     let root = temporary.as_ref().map_or(&*given, |dir| dir.path());

@@ -41,7 +41,7 @@ pub(crate) struct Bucket {
 
 /// Why it did not do an operation, or did not say that it has.
 #[derive(Debug)]
-pub(super) enum Trouble {
+pub(crate) enum Trouble {
     /// It said so.
     Refused(Error),
     /// It said nothing.
@@ -74,7 +74,7 @@ const SAID_MAX: usize = 400;
 
 impl Trouble {
     /// Whether it is none that passes: a bucket that never did anything else cannot be used.
-    pub(super) fn is_lasting(&self, op: &str) -> bool {
+    pub(crate) fn is_lasting(&self, op: &str) -> bool {
         let Self::Refused(error) = self else { return false };
         match error {
             Error::PermissionDenied { .. }
@@ -164,12 +164,12 @@ impl Bucket {
         Ok(Self { name: name.to_owned(), store, patience })
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// Performs an operation. Whoever drops it does not know whether it was done.
-    pub(super) async fn perform(
+    pub(crate) async fn perform(
         &self,
         op: BucketOp,
     ) -> std::result::Result<BucketOutcome, Trouble> {

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ClusterOutput, Contact};
 
 use self::among::Among;
-use self::bucket::Bucket;
+pub(crate) use self::bucket::Bucket;
 use self::peers::{Errand, Others};
 use crate::driven::{Driven, Machine};
 use crate::messages::{Notice, Urgent};

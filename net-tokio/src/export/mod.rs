@@ -4,16 +4,18 @@
 //! `meta.properties` comes last: without it Apache Kafka does not start, so one that was cut off is taken
 //! for nothing else.
 
+mod stopped;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use verdict_core::store::export::{ExportError, ExportedLog, JOURNAL_FILES, logs};
-use verdict_core::store::import::{CHECKPOINT_FILES, folder_name};
-use verdict_core::types::{METADATA_TOPIC, Offset};
+use verdict_core::store::export::{ExportError, ExportedLog};
+use verdict_core::store::import::folder_name;
+use verdict_core::types::Offset;
 
+pub(crate) use self::stopped::{Stopped, source_of};
 use crate::files::{DataDir, DataDirError};
 use crate::import::{
     ImportFailure, Metadata, bring, stays_outside, sync_folder, sync_system, write_metadata_log,
@@ -77,41 +79,20 @@ impl Export {
             return Err(DataDirError::Unusable { path: self.data.clone(), error }.into());
         }
         stays_outside(&self.target, &self.data)?;
-        let _dir = DataDir::open(&self.data)?;
-        let logs = self.logs()?;
-        if let Some(damaged) = logs.iter().find(|log| log.is_damaged) {
-            return Err(ExportFailure::Damaged(damaged.topic.to_string()));
-        }
+        let mut source = Stopped::open(&self.data)?;
         let io = || ImportFailure::io(&self.target);
         fs::create_dir_all(&self.target).map_err(io())?;
         if fs::read_dir(&self.target).map_err(io())?.next().is_some() {
             return Err(ExportFailure::NotEmpty(self.target.clone()));
         }
-        let (metadata_log, logs): (Vec<_>, Vec<_>) =
-            logs.into_iter().partition(|log| log.topic.topic.as_str() == METADATA_TOPIC);
-        let folder = self.data.join(format!("{METADATA_TOPIC}-0"));
-        let mut metadata = Metadata::of_ours(&folder)?;
-        metadata.node_id = self.node_id.unwrap_or(metadata.node_id);
-        for log in &logs {
+        source.metadata.node_id = self.node_id.unwrap_or(source.metadata.node_id);
+        let Stopped { metadata, logs, leader_epoch, .. } = &source;
+        for log in logs {
             self.copy(log)?;
         }
-        let epoch = metadata_log.iter().chain(&logs).map(|log| log.leader_epoch).max();
-        write_metadata_log(&self.target, &metadata, epoch.unwrap_or(0))?;
-        self.write_words(&logs, &metadata)?;
+        write_metadata_log(&self.target, metadata, *leader_epoch)?;
+        self.write_words(logs, metadata)?;
         Ok(Exported { partitions: logs.len(), node_id: metadata.node_id })
-    }
-
-    fn logs(&self) -> Result<Vec<ExportedLog>, ExportFailure> {
-        let read = |name: &str| match fs::read(self.data.join(name)) {
-            Ok(bytes) => Ok(Bytes::from(bytes)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
-            Err(error) => Err(ImportFailure::io(&self.data.join(name))(error)),
-        };
-        let checkpoints: Vec<Bytes> =
-            CHECKPOINT_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
-        let journals = JOURNAL_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
-        logs(&checkpoints, journals)
-            .map_err(|error| ExportFailure::NotWhole { path: self.data.clone(), error })
     }
 
     fn copy(&self, log: &ExportedLog) -> Result<(), ImportFailure> {
@@ -119,10 +100,7 @@ impl Export {
         let (from, to) = (self.data.join(&name), self.target.join(&name));
         fs::create_dir(&to).map_err(ImportFailure::io(&to))?;
         for file in &log.files {
-            let mut source = from.join(&file.source);
-            if !source.exists() {
-                source = from.join(&file.target);
-            }
+            let source = source_of(&from, file);
             let target = to.join(&file.target);
             if file.size == 0 && !source.exists() {
                 fs::write(&target, "").map_err(ImportFailure::io(&target))?;

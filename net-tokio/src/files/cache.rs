@@ -11,6 +11,9 @@ use super::disk::LOCK_FILE;
 /// What the lock file says.
 const MARK: &[u8] = b"emptied at each start by a member of a cluster\n";
 
+/// In the directory of a broker whose records have moved into a bucket.
+pub(crate) const MOVED: &str = "verdict-moved";
+
 /// Whether a directory was taken as one.
 pub(super) fn is_one(root: &Path) -> bool {
     fs::read(root.join(LOCK_FILE)).is_ok_and(|text| text == MARK)

@@ -66,6 +66,14 @@ impl DataDir {
                 "it belongs to a member of a cluster, whose records are in its bucket",
             )));
         }
+        if root.join(cache::MOVED).exists() {
+            return Err(unusable(io::Error::other(format!(
+                "its records have moved into a bucket, and what was written since is only there. \
+                 `verdict import --bucket` brings all of it back; without the file {} it is served as \
+                 it was then",
+                cache::MOVED
+            ))));
+        }
         kafka_dir::check(root).map_err(unusable)
     }
 

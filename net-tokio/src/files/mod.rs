@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use verdict_core::io::{FileOp, FileResult, FileRun};
 
+#[cfg(not(madsim))]
+pub(crate) use self::cache::MOVED;
 pub use self::disk::{DataDir, DataDirError, DiskFiles};
 pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdicts};
 pub use self::kafka_lock::{LockKind, kafkas_lock};

@@ -14,7 +14,7 @@ use super::error::ImportFailure;
 const CHUNK_BYTES: usize = 4 << 20;
 
 /// The batches of one file, each with its CRC checked.
-pub(super) struct FileBatches {
+pub(crate) struct FileBatches {
     path: PathBuf,
     file: File,
     /// Where the next batch begins.
@@ -25,7 +25,7 @@ pub(super) struct FileBatches {
 }
 
 impl FileBatches {
-    pub(super) fn open(path: &Path) -> Result<Self, ImportFailure> {
+    pub(crate) fn open(path: &Path) -> Result<Self, ImportFailure> {
         let file = File::open(path).map_err(ImportFailure::io(path))?;
         let batches = batch::batches(Bytes::new());
         Ok(Self { path: path.to_owned(), file, position: 0, batches, read: 0 })

@@ -27,11 +27,12 @@ use verdict_core::store::import::{
 };
 use verdict_core::types::{PartitionId, TopicPartition};
 
-pub(crate) use self::bring::bring;
+pub(crate) use self::batches::FileBatches;
+pub(crate) use self::bring::{Way, bring};
 pub use self::error::ImportFailure;
 pub(crate) use self::folder::DiskFolder;
 pub(crate) use self::metadata::Metadata;
-use self::report::Progress;
+pub(crate) use self::report::Progress;
 pub use self::report::Report;
 use self::source::KafkaDir;
 pub(crate) use self::target::{Target, stays_outside};

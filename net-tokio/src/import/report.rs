@@ -26,7 +26,7 @@ const PROGRESS_EVERY_MS: i64 = 1_000;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// How far an import is.
-pub(super) struct Progress {
+pub(crate) struct Progress {
     logs: usize,
     done: usize,
     bytes: BTreeMap<&'static str, u64>,
@@ -34,18 +34,18 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(logs: usize) -> Self {
+    pub(crate) fn new(logs: usize) -> Self {
         Self { logs, done: 0, bytes: BTreeMap::new(), told_ms: wall_ms() }
     }
 
-    pub(super) fn add(&mut self, bytes: u64, way: Way) {
+    pub(crate) fn add(&mut self, bytes: u64, way: Way) {
         *self.bytes.entry(way.name()).or_default() += bytes;
         if wall_ms() - self.told_ms >= PROGRESS_EVERY_MS {
             self.tell();
         }
     }
 
-    pub(super) fn next_log(&mut self) {
+    pub(crate) fn next_log(&mut self) {
         self.done += 1;
         if self.done == self.logs {
             self.tell();

@@ -47,11 +47,16 @@ impl Target {
         }
         let sources: Vec<String> =
             sources.iter().map(|source| source.display().to_string()).collect();
-        let text = format!(
-            "an import from {} was cut off: `verdict import` begins it anew\n",
-            sources.join(", ")
-        );
-        Self::take_place(place, &text, false)
+        Self::take_place(place, &cut_off(&sources.join(", ")), false)
+    }
+
+    /// The same for what a bucket holds.
+    pub(crate) fn of_bucket(root: &Path, bucket: &str) -> Result<Self, ImportFailure> {
+        let folder = Path::new(bucket.strip_prefix("file://").unwrap_or(bucket));
+        if folder.is_dir() {
+            return Self::begin(root, &[folder.to_owned()]);
+        }
+        Self::take_place(made(root)?, &cut_off(bucket), false)
     }
 
     /// Begins a directory that a running cluster is copied to, or goes on with it.
@@ -152,6 +157,11 @@ impl Target {
         fs::remove_file(&mark).map_err(ImportFailure::io(&mark))?;
         sync_folder(&self.root)
     }
+}
+
+/// What a directory says until its import is over.
+fn cut_off(source: &str) -> String {
+    format!("an import from {source} was cut off: `verdict import` begins it anew\n")
 }
 
 /// Refuses a directory, which may not be there yet, that lies in another one.

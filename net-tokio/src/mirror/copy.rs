@@ -20,7 +20,7 @@ const MAGIC: u8 = 2;
 const PARTITION_METADATA: &str = "partition.metadata";
 
 /// The copy.
-pub(super) struct Copy {
+pub(crate) struct Copy {
     root: PathBuf,
     folder: PathBuf,
     log: CopiedLog,
@@ -32,7 +32,7 @@ pub(super) struct Copy {
 
 impl Copy {
     /// Goes on with what is there of this partition, else begins at the source's first record.
-    pub(super) fn open(
+    pub(crate) fn open(
         root: &Path,
         id: PartitionId,
         topic: &TopicPartition,
@@ -72,7 +72,7 @@ impl Copy {
         &self.folder
     }
 
-    pub(super) const fn next_offset(&self) -> Offset {
+    pub(crate) const fn next_offset(&self) -> Offset {
         self.log.next_offset()
     }
 
@@ -92,7 +92,7 @@ impl Copy {
         self.change(changes)
     }
 
-    pub(super) fn take(&mut self, batches: Bytes) -> Result<(), ImportFailure> {
+    pub(crate) fn take(&mut self, batches: Bytes) -> Result<(), ImportFailure> {
         if batches.get(MAGIC_AT).is_some_and(|magic| *magic < MAGIC) {
             let error = ImportError::OldFormat(String::from("the source"));
             return Err(ImportFailure::Log { folder: self.folder.clone(), error });
@@ -143,8 +143,13 @@ impl Copy {
         Ok(())
     }
 
+    /// Says what its producers are, where the source knows more of them than the batches.
+    pub(crate) fn remember(&mut self, snapshot: Bytes) {
+        self.log.remember(snapshot);
+    }
+
     /// Ends it.
-    pub(super) fn finish(mut self, log_start: Offset) -> Result<ImportedLog, ImportFailure> {
+    pub(crate) fn finish(mut self, log_start: Offset) -> Result<ImportedLog, ImportFailure> {
         let (changes, log) = self.log.clone().finish(log_start);
         self.change(changes)?;
         write_files(&self.root, &log)?;

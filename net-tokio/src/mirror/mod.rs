@@ -16,7 +16,7 @@ use std::time::Duration;
 use kacrab_protocol::generated::ErrorCode;
 use verdict_core::types::{Offset, PartitionId, TopicId, TopicPartition};
 
-use self::copy::Copy;
+pub(crate) use self::copy::Copy;
 use self::end::{Last, rehearse};
 pub use self::error::MirrorFailure;
 use self::source::Overview;

@@ -2,6 +2,7 @@
 
 python3 -m venv .venv && .venv/bin/pip install confluent-kafka
 .venv/bin/python make.py path/to/verdict .
+.venv/bin/python make.py path/to/verdict . bucket       the same into the bucket of a member that is killed
 
 BROKER=127.0.0.1:9092 .venv/bin/python make.py fill    the same into a running Apache Kafka, for `../kafka-dirs`
 """
@@ -36,10 +37,10 @@ COMPACTED = {
 }
 
 
-def serve(verdict: str, data: Path) -> subprocess.Popen[bytes]:
+def serve(verdict: str, data: Path, *more: str) -> subprocess.Popen[bytes]:
     """Starts the broker and waits until it serves."""
     settings = [word for key, value in SETTINGS.items() for word in ("-o", f"{key}={value}")]
-    command = [verdict, "serve", "--log", "warn", "--listen", BROKER, "--data", str(data), *settings]
+    command = [verdict, "serve", "--log", "warn", "--listen", BROKER, "--data", str(data), *settings, *more]
     broker = subprocess.Popen(command, stdout=subprocess.PIPE)
     assert broker.stdout is not None
     broker.stdout.readline()
@@ -119,6 +120,24 @@ def fill() -> Producer:
     return still_open
 
 
+def make_bucket(verdict: str, out: Path) -> None:
+    """Writes `bucket.tgz`. Its second life has moved the journal of the first into objects of the logs."""
+    with tempfile.TemporaryDirectory() as folder:
+        bucket, cache = Path(folder, "bucket"), Path(folder, "cache")
+        member = ("--bucket", str(bucket), "--node-id", "1")
+        broker = serve(verdict, cache, *member)
+        still_open = fill()
+        broker.kill()
+        broker.wait()
+        del still_open
+        broker = serve(verdict, cache, *member)
+        time.sleep(6)
+        broker.kill()
+        broker.wait()
+        with tarfile.open(out / "bucket.tgz", "w:gz") as archive:
+            archive.add(bucket, ".")
+
+
 def main() -> None:
     """Writes `stopped.tgz` and `killed.tgz`, or only fills a broker."""
     if sys.argv[1] == "fill":
@@ -127,6 +146,9 @@ def main() -> None:
         sys.stdout.flush()
         os._exit(0 if still_open else 1)
     verdict, out = sys.argv[1], Path(sys.argv[2])
+    if sys.argv[3:] == ["bucket"]:
+        make_bucket(verdict, out)
+        return
     for name, end in (("stopped", signal.SIGTERM), ("killed", signal.SIGKILL)):
         data = Path(tempfile.mkdtemp())
         broker = serve(verdict, data)

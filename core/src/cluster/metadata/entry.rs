@@ -39,6 +39,9 @@ pub(crate) enum Entry {
     Aside { is_so: bool },
     /// A member's load is so many bytes a second more.
     Load { node: NodeId, change: i64 },
+    /// All partitions come with logs, which the checkpoint of this life has at this epoch. Only at the
+    /// beginning.
+    Brought { life: Life, epoch: i32 },
     /// The writer gets so many producer ids.
     ProducerIds { count: i64 },
 }
@@ -63,6 +66,7 @@ impl Entry {
             Self::TopicSwept { .. } => 9,
             Self::Aside { .. } => 10,
             Self::Load { .. } => 11,
+            Self::Brought { .. } => 12,
         }
     }
 
@@ -99,6 +103,10 @@ impl Entry {
             }
             Self::ProducerIds { count } => out.put_i64(*count),
             Self::Swept { life } => out.put_u64(life.0),
+            Self::Brought { life, epoch } => {
+                out.put_u64(life.0);
+                out.put_i32(*epoch);
+            }
             Self::Aside { is_so } => out.put_u8((*is_so).into()),
             Self::Load { node, change } => {
                 out.put_i32(*node);
@@ -143,6 +151,7 @@ impl Entry {
             9 => Self::TopicSwept { id: TopicId(reader.uuid()?) },
             10 => Self::Aside { is_so: reader.bool()? },
             11 => Self::Load { node: reader.i32()?, change: reader.i64()? },
+            12 => Self::Brought { life: Life(u64(reader)?), epoch: reader.i32()? },
             kind => return Err(RecordFault::UnknownVersion(kind.cast_signed())),
         })
     }
@@ -200,6 +209,7 @@ mod tests {
             },
             Entry::ProducerIds { count: 1_000 },
             Entry::Swept { life: Life(4) },
+            Entry::Brought { life: Life(4), epoch: 3 },
             Entry::Aside { is_so: true },
             Entry::Load { node: 2, change: -5 },
             Entry::TopicSwept { id: TopicId(9) },

@@ -184,6 +184,7 @@ impl State {
                         joined.load = joined.load.saturating_add_signed(change).min(LOAD_MAX);
                     }
                 }
+                Entry::Brought { life, epoch } => self.brought(life, epoch),
                 Entry::Rooted { through } => self.rooted(writer, through),
                 Entry::Records { proposal, records } => {
                     let offset = self.offset;
@@ -202,6 +203,14 @@ impl State {
         }
         self.next += 1;
         Ok(news)
+    }
+
+    fn brought(&mut self, life: Life, epoch: i32) {
+        self.ended.insert(life, 0);
+        for placed in self.partitions.values_mut().filter(|placed| placed.epoch < 0) {
+            placed.epoch = epoch;
+            placed.before.push(Stretch { life, epoch, end: 0 });
+        }
     }
 
     fn join(&mut self, member: Contact, news: &mut Vec<News>) {

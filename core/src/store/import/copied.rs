@@ -130,6 +130,14 @@ impl CopiedLog {
         }
     }
 
+    /// These are its producers as of what has arrived, with those whose batches were deleted.
+    pub fn remember(&mut self, snapshot: Bytes) {
+        self.producers.take_batches();
+        if !snapshot.is_empty() {
+            self.producers.go_on(self.log_end, snapshot);
+        }
+    }
+
     /// Ends the active segment.
     fn close(&mut self, changes: &mut Vec<FileChange>) {
         let Some(mut segment) = self.active.take() else { return };

@@ -24,7 +24,9 @@ impl Store {
         let away = log.and_then(|log| log.away.as_deref());
         let file = away.and_then(|away| away.file_of(wanted.offset));
         let (Some(log), Some(away), Some(file)) = (log, away, file) else {
-            return ReadOutcome::Error(StorageError::Corrupt);
+            // A log that came from Apache Kafka may have ended in a hole.
+            let offset = away.map_or(wanted.bound, |away| away.end);
+            return self.read_as(read_id, id, Wanted { offset, ..wanted });
         };
         mark!(ReadFromElsewhere);
         let read = PendingRead {

@@ -4,6 +4,8 @@
 //! topic, deleted records, and a group of each protocol. `format-1/make.py` wrote them.
 #![cfg(not(madsim))]
 
+mod buckets;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,6 +31,23 @@ const SETTINGS: [(&str, &str); 4] = [
     ("offsets.retention.minutes", "2147483647"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "2147483647"),
 ];
+
+/// A broker that serves what was stored.
+trait Served {
+    fn bootstrap(&self) -> String;
+    /// It dies and comes back.
+    fn crash(&mut self);
+}
+
+impl Served for TestBroker {
+    fn bootstrap(&self) -> String {
+        Self::bootstrap(self)
+    }
+
+    fn crash(&mut self) {
+        Self::crash(self);
+    }
+}
 
 /// Unpacks what is kept beside this file.
 fn unpack(name: &str, target: &Path) {
@@ -73,7 +92,7 @@ fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn consumer(broker: &TestBroker, group: &str, isolation: &str) -> BaseConsumer {
+fn consumer(broker: &impl Served, group: &str, isolation: &str) -> BaseConsumer {
     ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())
         .set("group.id", group)
@@ -85,7 +104,7 @@ fn consumer(broker: &TestBroker, group: &str, isolation: &str) -> BaseConsumer {
 }
 
 /// Offsets, keys and values of a partition, as a consumer is shown them.
-fn read(broker: &TestBroker, topic: &str, partition: i32, isolation: &str) -> Vec<String> {
+fn read(broker: &impl Served, topic: &str, partition: i32, isolation: &str) -> Vec<String> {
     let consumer = consumer(broker, "nobody", isolation);
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(topic, partition, Offset::Beginning).expect("an offset");
@@ -233,7 +252,7 @@ fn a_copy_stays_as_it_is_when_its_source_has_lost_records() {
 }
 
 /// Reads everything, twice: also after a crash.
-async fn all_is_there(mut broker: TestBroker, name: &str, deleted: u32) {
+async fn all_is_there(mut broker: impl Served, name: &str, deleted: u32) {
     for _ in 0..2 {
         for partition in [0, 1] {
             let found = read(&broker, "orders", partition, "read_committed");
@@ -252,7 +271,12 @@ async fn all_is_there(mut broker: TestBroker, name: &str, deleted: u32) {
         let newest = newest.map(|it| format!("{} account {it}: round 3", 30 + it));
         let later = ["40 account 3: -", "41 account 9: last"].map(String::from);
         let balances: Vec<String> = newest.chain(later).collect();
-        assert_eq!(read(&broker, "balances", 0, "read_committed"), balances, "{name}");
+        let mut found = read(&broker, "balances", 0, "read_committed");
+        if name == "bucket" {
+            assert_eq!(found.len(), 42, "its release had not compacted so small a log");
+            found.retain(|record| balances.contains(record));
+        }
+        assert_eq!(found, balances, "{name}");
         for group in ["classic-group", "consumer-group"] {
             let mut asked = TopicPartitionList::new();
             asked.add_partition("orders", 0);
@@ -269,7 +293,7 @@ async fn all_is_there(mut broker: TestBroker, name: &str, deleted: u32) {
 }
 
 /// Its next owner fences the old one, and what waited behind it is read.
-async fn the_open_transaction_ends(broker: &TestBroker, name: &str) {
+async fn the_open_transaction_ends(broker: &impl Served, name: &str) {
     let owner: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())
         .set("transactional.id", "open")

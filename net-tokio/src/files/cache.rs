@@ -15,7 +15,7 @@ const MARK: &[u8] = b"emptied at each start by a member of a cluster\n";
 pub(crate) const MOVED: &str = "verdict-moved";
 
 /// Whether a directory was taken as one.
-pub(super) fn is_one(root: &Path) -> bool {
+pub(crate) fn is_one(root: &Path) -> bool {
     fs::read(root.join(LOCK_FILE)).is_ok_and(|text| text == MARK)
 }
 

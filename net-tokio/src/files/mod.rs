@@ -15,7 +15,7 @@ use std::time::Duration;
 use verdict_core::io::{FileOp, FileResult, FileRun};
 
 #[cfg(not(madsim))]
-pub(crate) use self::cache::MOVED;
+pub(crate) use self::cache::{MOVED, is_one as is_cache};
 pub use self::disk::{DataDir, DataDirError, DiskFiles};
 pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdicts};
 pub use self::kafka_lock::{LockKind, kafkas_lock};

@@ -18,7 +18,7 @@ use verdict_core::store::import::folder_name;
 use super::{MoveFailure, Patient};
 use crate::entropy::entropy;
 use crate::export::{ExportFailure, Stopped, source_of};
-use crate::files::{DataDir, MOVED, is_verdicts};
+use crate::files::{DataDir, MOVED, is_cache, is_verdicts};
 use crate::import::{FileBatches, ImportFailure, Progress, Way, sync_folder, write_synced};
 
 /// The member's cache, in a directory that has moved. It is there once the move is over.
@@ -31,7 +31,7 @@ pub(crate) fn move_in(root: &Path, bucket: &str) -> Result<PathBuf, MoveFailure>
     let before = match fs::read_to_string(&mark) {
         Ok(_) if cache.exists() => return Ok(cache),
         Ok(text) => Some(text),
-        Err(_) if !is_verdicts(root) => return Ok(root.to_owned()),
+        Err(_) if !is_verdicts(root) || is_cache(root) => return Ok(root.to_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(ImportFailure::io(&mark)(error).into()),
     };

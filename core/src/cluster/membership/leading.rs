@@ -38,6 +38,7 @@ impl Membership {
             }
         }
         if !wanted.is_empty() {
+            tracing::info!(partitions = wanted.len(), "partitions are taken over");
             self.upkeep.is_rootless = true;
             let number = self.next_number();
             self.takeovers.insert(number, Takeover::new(wanted));

@@ -204,6 +204,7 @@ impl Membership {
         }
         let aside: Vec<NodeId> =
             members.iter().filter(|(_, it)| it.is_aside).map(|(node, _)| *node).collect();
+        tracing::info!(members = ?members.keys(), ?aside, "who is there has changed");
         if aside.contains(&own) {
             mark!(MemberSteppedAside);
             self.handover.balance_by(now);

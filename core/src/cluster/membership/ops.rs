@@ -164,6 +164,10 @@ impl Membership {
                 let nonce = self.nonce();
                 let Some(watch) = self.watches.get_mut(&life) else { return };
                 if let Some(end) = watch.answered(now, (own, nonce), result) {
+                    tracing::warn!(
+                        node_id = self.state.node_of(life),
+                        "a member was silent for a lease, and is sealed"
+                    );
                     self.metadata.wish(Entry::End { life, end });
                 }
             }

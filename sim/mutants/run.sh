@@ -10,7 +10,8 @@
 # what each start found is shrunk, for S seconds at most. Prints a row of the table in README.md
 # for each. A line "# Worlds: OPTIONS" in a patch says of which worlds (--os). Ends with 1 when a
 # mutant survives one of its starts, or a patch does not apply or build. --binary builds nothing:
-# FILE is a simulator that has all mutants behind the environment variable MUTANT.
+# FILE is a simulator that has all mutants behind the environment variable MUTANT. A line
+# "# Test: NAME" says that no world has what it takes, and that this test of the core has to fail.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -104,7 +105,14 @@ for patch in "${patches[@]}"; do
   id=${name%%-*} title=${name#*-} log=$work/$name.log
   worlds=$(sed -n 's/^# Worlds: //p' "$patch")
   row="| $id | $title | $(sed -n 's/^# Source: //p' "$patch")"
-  if [ -n "$binary" ]; then
+  test=$(sed -n 's/^# Test: //p' "$patch")
+  if [ -n "$test" ]; then
+    refresh
+    (cd "$tree" && git apply "$patch" && cargo test -q -p verdict-core --lib "$test") >"$log" 2>&1 || true
+    grep -q '^test result: FAILED' "$log" || { failed=1; row+=" (SURVIVED, see $log)"; }
+    echo "$row | | | a test | |"
+    continue
+  elif [ -n "$binary" ]; then
     export MUTANT=$id; sim=$binary
   else
     sim=$CARGO_TARGET_DIR/sim/verdict-sim

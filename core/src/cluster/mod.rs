@@ -17,12 +17,14 @@
 mod bucket;
 mod chain;
 mod errands;
+pub mod fuzz;
 pub(crate) mod greeting;
 mod keys;
 mod logs;
 mod membership;
 mod metadata;
 pub mod moving;
+mod observer;
 mod told;
 
 use alloc::string::String;
@@ -32,7 +34,7 @@ use alloc::vec::Vec;
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket};
 pub(crate) use self::logs::known::Known;
 pub(crate) use self::membership::{Membership, MembershipConfig, NodeState, Said};
-pub use self::metadata::observer::Observer;
+pub use self::observer::Observer;
 pub(crate) use self::told::{Earlier, ProposalId, Stored, Told};
 
 use crate::batch::StoredBatch;

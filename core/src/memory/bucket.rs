@@ -17,24 +17,31 @@ pub struct Bucket {
 impl Bucket {
     /// Performs an operation.
     pub fn perform(&mut self, op: BucketOp) -> BucketOutcome {
+        let outcome = self.look(&op);
+        match op {
+            BucketOp::Create { key, data } if outcome == BucketOutcome::Done => {
+                self.objects.insert(key, data.concat().into());
+            }
+            BucketOp::Delete { key } => drop(self.objects.remove(&key)),
+            _ => {}
+        }
+        outcome
+    }
+
+    /// What an operation would bring.
+    #[must_use]
+    pub fn look(&self, op: &BucketOp) -> BucketOutcome {
         match (self.objects.get(op.key()), op) {
             (Some(_), BucketOp::Create { .. }) => BucketOutcome::Exists,
-            (None, BucketOp::Create { key, data }) => {
-                self.objects.insert(key, data.concat().into());
-                BucketOutcome::Done
-            }
+            (_, BucketOp::Create { .. } | BucketOp::Delete { .. }) => BucketOutcome::Done,
             (None, BucketOp::Get { .. } | BucketOp::Read { .. }) => BucketOutcome::Absent,
             (Some(bytes), BucketOp::Get { .. }) => BucketOutcome::Bytes(bytes.clone()),
-            (Some(bytes), BucketOp::Read { position, length, .. }) => {
+            (Some(bytes), &BucketOp::Read { position, length, .. }) => {
                 let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
                 BucketOutcome::Bytes(bytes.slice(from..(from + length as usize).min(bytes.len())))
             }
             (_, BucketOp::List { folder }) => {
-                BucketOutcome::Keys(self.in_folder(&folder).map(|(key, _)| key.clone()).collect())
-            }
-            (_, BucketOp::Delete { key }) => {
-                self.objects.remove(&key);
-                BucketOutcome::Done
+                BucketOutcome::Keys(self.in_folder(folder).map(|(key, _)| key.clone()).collect())
             }
         }
     }

@@ -198,6 +198,7 @@ impl World {
         while self.step() {}
         self.examine();
         self.look_at_bystanders();
+        self.brokers[0].look_at_bucket(&self.env);
     }
 
     fn start(&mut self) {
@@ -421,6 +422,10 @@ impl World {
             Phase::Create if now_us > self.work_us + SLACK_US => {
                 let why = self.clients[0].waits_for();
                 self.stuck(&format!("the topic could not be created: {why}"));
+            }
+            // The more often members die the more each start has to read: none may live to serve.
+            Phase::Create if self.env.has_bucket() && now_us > self.work_us + SLACK_US / 2 => {
+                self.env.profile = Profile::dull();
             }
             Phase::Work if now_us > self.work_us || self.producers_done() => self.wind_down(),
             Phase::WindDown if self.producers_done() => {

@@ -40,6 +40,7 @@ pub(crate) fn api_name(request: &Request) -> &'static str {
         Request::ListTransactions(_) => "ListTransactions",
         Request::DescribeCluster(_) => "DescribeCluster",
         Request::UpdateFeatures(_) => "UpdateFeatures",
+        Request::AlterPartitionReassignments(_) => "AlterPartitionReassignments",
         _ => "?",
     }
 }

@@ -153,7 +153,7 @@ impl Brokers {
         profile.set(Fault::Crash, profile.rate(Fault::Crash).min(40));
         let lease_ms = [1_000, 300, 3_000][choices.below(Label::Bucket, 3) as usize];
         set("verdict.lease.ms", lease_ms.to_string());
-        set("verdict.bucket.poll.ms", "50".to_owned());
+        set("verdict.bucket.poll.ms", (lease_ms / 6).to_string());
         let linger_ms = [5, 0, 50][choices.below(Label::Bucket, 3) as usize];
         set("verdict.bucket.linger.ms", linger_ms.to_string());
         let cache_bytes = [1 << 30, 0, 2_000][choices.below(Label::Bucket, 3) as usize];
@@ -244,7 +244,7 @@ impl Plan {
         let group = (choices.below(Label::Size, 3) == 2).then(|| Group::draw(choices, &mut set));
         let later_group_size = group.as_ref().and_then(|group| group.later_size);
         let pipeline = group.is_some();
-        draw_deletion(choices, !pipeline && alone, &mut set);
+        draw_deletion(choices, !pipeline && (alone || brokers.bucket), &mut set);
         let sleeps = forgets && size != Size::Large;
         let drawn = Drawn {
             group,

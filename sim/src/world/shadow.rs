@@ -15,6 +15,7 @@ use verdict_core::time::{Now, Timestamp};
 use verdict_core::wire::{Request, Response};
 
 use super::cluster::bucket::Bucket;
+use super::cluster::ledger;
 use super::named_files;
 use crate::choices::{Profile, Source};
 use crate::clients::{TOPIC, code_of, fetch, list_offsets, listed_offset, read_fetch};
@@ -94,6 +95,36 @@ pub(super) fn take_over(
     shadow.bucket = bucket;
     shadow.start();
     shadow.all(parts)
+}
+
+/// All members die, and a new one has the bucket to itself until it has swept it.
+pub(super) fn tidy_up(config: &BrokerConfig, bucket: Bucket, wall_ms: i64) {
+    let lease_ms = config.verdict_lease_ms;
+    let config = BrokerConfig {
+        node_id: 99,
+        entropy: !config.entropy,
+        verdict_bucket_poll_ms: 60_000,
+        log_cleaner_backoff_ms: lease_ms.cast_signed(),
+        // Nothing becomes garbage meanwhile.
+        log_cleaner_enable: false,
+        log_initial_task_delay_ms: 3_600_000,
+        ..config.clone()
+    };
+    let mut shadow = Shadow::new(Node::in_bucket(config), SimDisk::default(), wall_ms);
+    shadow.bucket = bucket;
+    shadow.start();
+    shadow.rest(8_000 * lease_ms);
+    // A transaction that times out may still lead to a piece, and that to a merge.
+    for _ in 0..MOST_ASKED {
+        let pieces = |shadow: &Shadow| shadow.bucket.memory.in_folder("segments").count();
+        let before = pieces(&shadow);
+        shadow.rest(3_000 * lease_ms);
+        if pieces(&shadow) == before {
+            break;
+        }
+    }
+    shadow.handle(Input::Stop);
+    ledger::is_tidy(&shadow.bucket.memory);
 }
 
 impl Shadow {

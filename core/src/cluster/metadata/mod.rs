@@ -3,7 +3,6 @@
 pub(super) mod balance;
 pub(super) mod conflicts;
 pub(super) mod entry;
-pub(super) mod observer;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;

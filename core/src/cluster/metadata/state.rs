@@ -350,7 +350,7 @@ impl State {
             return;
         };
         placed.leader = Some(node);
-        placed.epoch += 1;
+        placed.epoch = placed.epoch.saturating_add(1);
         placed.since = self.next;
         let leader = Leader { node, epoch: placed.epoch };
         if let Some(joined) = self.members.get_mut(&node) {
@@ -359,7 +359,7 @@ impl State {
         news.push(News::Led(id, leader));
     }
 
-    fn node_of(&self, life: Life) -> Option<NodeId> {
+    pub(crate) fn node_of(&self, life: Life) -> Option<NodeId> {
         let found = self.members.iter().find(|(_, joined)| joined.life == life);
         found.map(|(node, _)| *node)
     }

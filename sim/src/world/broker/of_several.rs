@@ -9,6 +9,7 @@ use crate::trace::What;
 use crate::world::env::Env;
 use crate::world::names::api_name;
 use crate::world::queue::Happening;
+use crate::world::shadow;
 
 impl Broker {
     /// News for a member.
@@ -19,6 +20,13 @@ impl Broker {
                 cluster.heard(self.index, lead.partition, lead.epoch);
             }
             self.handle(env, Input::Cluster(Box::new(input)));
+        }
+    }
+
+    /// Looks whether its bucket can be rid of all that nobody needs, if it has one.
+    pub(in crate::world) fn look_at_bucket(&self, env: &Env) {
+        if let Some(bucket) = env.bucket() {
+            shadow::tidy_up(&self.config, bucket.clone(), self.wall_ms(env));
         }
     }
 

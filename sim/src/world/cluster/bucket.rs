@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use verdict_core::cluster::{
     BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket, ClusterInput, Leader,
-    Observer,
 };
 use verdict_core::memory;
 use verdict_core::types::PartitionId;
 use verdict_page::Kind;
 
 use super::PlacedTopic;
+use super::ledger::Ledger;
 use crate::choices::{Choices, Fault, Label};
 use crate::history::Event;
 use crate::world::env::Env;
@@ -41,8 +41,8 @@ pub(in crate::world) enum Fate {
 /// The objects.
 #[derive(Clone, Debug, Default)]
 pub(in crate::world) struct Bucket {
-    memory: memory::Bucket,
-    observer: Observer,
+    pub(in crate::world) memory: memory::Bucket,
+    ledger: Ledger,
     /// By member: until when it does not reach the bucket.
     cut_until_us: BTreeMap<usize, u64>,
 }
@@ -50,23 +50,16 @@ pub(in crate::world) struct Bucket {
 impl Bucket {
     /// Performs an operation.
     pub(in crate::world) fn perform(&mut self, op: BucketOp) -> BucketOutcome {
-        self.memory.perform(op)
-    }
-
-    /// Reads what the metadata say by now; whether there was something new.
-    fn observe(&mut self) -> bool {
-        let mut is_new = false;
-        while let Some(object) = self.memory.objects.get(&self.observer.next_key()) {
-            assert!(self.observer.take(object), "members write what can be read");
-            is_new = true;
+        if let BucketOp::Delete { key } = &op {
+            self.ledger.may_delete(&self.memory, key);
         }
-        is_new
+        self.memory.perform(op)
     }
 
     /// The topics, and who leads them in truth.
     fn topics(&self) -> Vec<PlacedTopic> {
         let mut topics: Vec<PlacedTopic> = Vec::new();
-        for (name, id, leader) in self.observer.leaders() {
+        for (name, id, leader) in self.ledger.observer.leaders() {
             if topics.last().is_none_or(|last| last.id != id.topic_id) {
                 topics.push(PlacedTopic {
                     name: name.clone(),
@@ -195,7 +188,7 @@ impl Env {
             }
             _ => bucket.perform(op),
         };
-        if bucket.observe() {
+        if bucket.ledger.observe(&bucket.memory) {
             self.metadata_grew();
         }
         if fate != Fate::Unheard {

@@ -11,6 +11,7 @@
 mod aging;
 mod answers;
 pub(super) mod bucket;
+pub(super) mod ledger;
 mod moves;
 mod peers;
 mod routes;

@@ -1,17 +1,28 @@
 //! Who leads what, and how the members hear of it: the old leader, and the others, in their own
 //! time.
 
-use verdict_core::cluster::Leader;
+use kacrab_protocol::generated::AlterPartitionReassignmentsRequestData;
+use kacrab_protocol::generated::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use verdict_core::cluster::{Leader, PeerRequestId};
 use verdict_core::types::{PartitionId, TRANSACTION_STATE_TOPIC};
+use verdict_core::wire::Request;
 use verdict_page::Kind;
 
 use crate::choices::{Choices, Fault, Label};
 use crate::world::env::Env;
 use crate::world::queue::Happening;
 
+/// A life that no member has: what is sent to it reaches nobody.
+const NO_LIFE: u32 = u32::MAX;
+
 impl Env {
     /// A partition gets a new leader; the old one, and the others, hear of it in their own time.
     pub(in crate::world) fn move_leader(&mut self, id: PartitionId, to: usize) {
+        if self.has_bucket() {
+            return self.reassign(id, to);
+        }
         let Some(leader) = self.cluster_mut().leader_mut(id) else { return };
         let old = leader.node as usize - 1;
         *leader = Leader { node: to as i32 + 1, epoch: leader.epoch + 1 };
@@ -43,6 +54,22 @@ impl Env {
                 self.tell(other);
             }
         }
+    }
+
+    /// An operator asks a member over a bucket to lead a partition, and does not wait for the answer.
+    fn reassign(&mut self, id: PartitionId, to: usize) {
+        let node = to as i32 + 1;
+        let partition = ReassignablePartition {
+            partition_index: id.partition,
+            replicas: Some(vec![node]),
+            ..Default::default()
+        };
+        let name = self.cluster_mut().topic_of(id).to_owned().into();
+        let topics =
+            vec![ReassignableTopic { name, partitions: vec![partition], ..Default::default() }];
+        let data = AlterPartitionReassignmentsRequestData { topics, ..Default::default() };
+        let request = Box::new(Request::AlterPartitionReassignments(data));
+        self.send_to_peer((to, NO_LIFE), PeerRequestId(0), node, 1, request);
     }
 
     /// Whether the leader of a partition is the coordinator of transactional ids.
@@ -77,15 +104,15 @@ impl Env {
 
     /// A random partition moves to a random member.
     pub(in crate::world) fn move_something(&mut self) {
-        if self.has_bucket() {
+        let led = self.cluster_mut().led();
+        if led.is_empty() {
             return;
         }
-        let led = self.cluster_mut().led();
         let size = self.cluster_mut().size as u32;
         // Coordinators' partitions come up as often as all others together.
         let internal = self.choices.below(Label::Move, 2) == 0;
         let (_, transactions) = self.cluster_mut().internal_partitions;
-        let among = if internal { &led[..transactions as usize] } else { &led[..] };
+        let among = if internal { &led[..led.len().min(transactions as usize)] } else { &led[..] };
         let (id, _) = among[self.choices.below(Label::Move, among.len() as u32) as usize];
         let to = self.choices.below(Label::Move, size) as usize;
         self.move_leader(id, to);
@@ -99,9 +126,7 @@ impl Env {
         to: usize,
         late_us: u64,
     ) {
-        let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.bucket.is_none()) else {
-            return;
-        };
+        let Some(cluster) = &mut self.cluster else { return };
         let Some(id) = cluster.partition_named(topic, partition) else { return };
         let until = self.now_us + late_us;
         for other in (0..cluster.size).filter(|other| late_us > 0 && *other != to) {

@@ -1,0 +1,40 @@
+//! Body of a fuzz target (`core/fuzz/`), compiled with every build and run by a test.
+
+use bytes::Bytes;
+
+use super::chain::changes;
+use super::chain::object::{self, Kind, Stamp};
+use super::logs::described;
+use super::metadata::state::State;
+use super::metadata::{entry, volume};
+use super::{Known, Life};
+use crate::batch::join;
+use crate::meta::assignment;
+
+/// Reads bytes as an object of a bucket, and as the content of each kind. Entries of the metadata are the
+/// same when they are written and read again, and can be applied.
+pub fn read_any_object(data: &[u8]) {
+    let bytes = Bytes::copy_from_slice(data);
+    let stamp = Stamp { kind: Kind::Volume, writer: Life(0), nonce: 0 };
+    let _unreadable = (
+        object::unpack(&bytes),
+        volume::decode(&join(&object::pack(stamp, alloc::vec![bytes.clone()]))),
+        changes::decode(&bytes),
+        described::decode(Kind::Checkpoint, &bytes),
+        described::decode(Kind::FirstCheckpoint, &bytes),
+        Known::decode(data),
+        assignment::decode(data),
+    );
+    if let Ok(entries) = entry::decode(&bytes) {
+        assert_eq!(entry::decode(&entry::encode(&entries)).as_ref(), Ok(&entries));
+        let _other_format = State::default().apply(Life(0), entries);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn thousands_of_random_inputs_pass() {
+        crate::testing::noise(4_000, super::read_any_object);
+    }
+}

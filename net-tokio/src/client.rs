@@ -7,10 +7,12 @@
 pub mod batch;
 #[cfg(not(madsim))]
 mod entry;
+mod links;
 #[cfg(not(madsim))]
 mod login;
 mod producer;
 mod reader;
+mod whereabouts;
 
 use std::time::Duration;
 
@@ -30,6 +32,7 @@ use crate::frame::{FrameError, FrameReader};
 pub use self::entry::Entry;
 #[cfg(not(madsim))]
 pub(crate) use self::entry::Greeting;
+pub(crate) use self::links::Links;
 #[cfg(not(madsim))]
 pub(crate) use self::login::Login;
 pub use self::producer::{Kind, Producer, Protocol};
@@ -83,7 +86,7 @@ impl From<WireError> for ClientError {
 }
 
 /// Turns a code into a result.
-fn check(code: i16) -> Result<(), ClientError> {
+pub(crate) fn check(code: i16) -> Result<(), ClientError> {
     if code == 0 { Ok(()) } else { Err(ClientError::Refused(ErrorCode::from(code))) }
 }
 
@@ -91,7 +94,8 @@ fn check(code: i16) -> Result<(), ClientError> {
 fn is_for_now(error: &ClientError) -> bool {
     use ErrorCode::{
         ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
-        LeaderNotAvailable, NotCoordinator, NotLeaderOrFollower, UnknownTopicOrPartition,
+        LeaderNotAvailable, NotCoordinator, NotEnoughReplicas, NotLeaderOrFollower,
+        UnknownTopicOrPartition,
     };
     matches!(
         error,
@@ -101,6 +105,8 @@ fn is_for_now(error: &ClientError) -> bool {
                 | CoordinatorNotAvailable
                 | LeaderNotAvailable
                 | NotCoordinator
+                // What Produce says when the leader does not reach the coordinator.
+                | NotEnoughReplicas
                 | NotLeaderOrFollower
                 | UnknownTopicOrPartition
         )
@@ -287,6 +293,6 @@ fn decoded(
 }
 
 /// The answer was of another kind than the request.
-fn unexpected(response: &Response) -> ClientError {
+pub(crate) fn unexpected(response: &Response) -> ClientError {
     ClientError::Protocol(format!("an answer of another kind: {:?}", response.api_key()))
 }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use verdict_judge::history::{ClientId, Event, Outcome, Part, Txn};
 use verdict_judge::oracles::Violation;
 
-use crate::client::{Client, ClientError, Kind, Place, Producer, Protocol, end};
+use crate::client::{ClientError, Kind, Links, Place, Producer, Protocol, end};
 use crate::recorder::{Recorder, Summary};
 
 /// Rest after a failure, before a client connects anew.
@@ -27,7 +27,7 @@ const OBSERVER: ClientId = 0;
 /// Where the load goes.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// `HOST:PORT` of the broker.
+    /// `HOST:PORT` of the broker, or of several of a cluster with commas between them.
     pub address: String,
     /// The topic.
     pub topic: String,
@@ -65,7 +65,7 @@ impl fmt::Display for Violations<'_> {
 /// # Errors
 /// When it does not for long.
 pub async fn until_it_serves(target: &Target) -> Result<(), RunError> {
-    let connect = || Client::connect(&target.address, "workload");
+    let connect = || async { Links::new(&target.address, "workload").any().await };
     patiently("waiting for the broker", connect).await.map(drop)
 }
 
@@ -75,7 +75,7 @@ pub async fn until_it_serves(target: &Target) -> Result<(), RunError> {
 /// When the broker does not serve for long.
 pub async fn prepare(target: &Target) -> Result<(), RunError> {
     let create = || async {
-        let mut client = Client::connect(&target.address, "workload").await?;
+        let mut client = Links::new(&target.address, "workload").any().await?;
         Producer::create_topic(&mut client, &target.topic, i32::from(target.partitions)).await
     };
     patiently("creating the topic", create).await?;
@@ -202,13 +202,13 @@ fn places(target: &Target) -> Vec<Place> {
 /// Reads along in both isolations until `stop` says so.
 pub async fn read(target: Target, recorder: Recorder, stop: watch::Receiver<bool>) {
     let mut places = places(&target);
+    let mut links = Links::new(&target.address, "reader");
     while !*stop.borrow() {
         let read = async {
-            let mut client = Client::connect(&target.address, "reader").await?;
             while !*stop.borrow() {
                 for place in &mut places {
                     let asked_us = recorder.now_us();
-                    let fetch = client.fetch(&target.topic, *place, asked_us).await?;
+                    let fetch = links.fetch(&target.topic, *place, asked_us).await?;
                     place.from = end(&fetch);
                     recorder.note(OBSERVER, Event::Fetched(Box::new(fetch)));
                 }
@@ -240,8 +240,8 @@ pub async fn judge(
         let mut waits = 0;
         loop {
             let fetch = || async {
-                let mut client = Client::connect(&target.address, "judge").await?;
-                client.fetch(&target.topic, place, recorder.now_us()).await
+                let mut links = Links::new(&target.address, "judge");
+                links.fetch(&target.topic, place, recorder.now_us()).await
             };
             let mut fetch = patiently("reading back", fetch).await?;
             let (next, open) = (end(&fetch), fetch.last_stable < fetch.high_watermark);

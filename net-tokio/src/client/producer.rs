@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{
     AddPartitionsToTxnRequestData, AddPartitionsToTxnTopic, CreatableTopic,
-    CreateTopicsRequestData, EndTxnRequestData, ErrorCode, FindCoordinatorRequestData,
-    InitProducerIdRequestData, PartitionProduceData, ProduceRequestData, TopicProduceData,
+    CreateTopicsRequestData, EndTxnRequestData, ErrorCode, InitProducerIdRequestData,
+    PartitionProduceData, ProduceRequestData, TopicProduceData,
 };
 use verdict_core::wire::{Request, Response};
 
 use super::batch::{self, Writer};
-use super::{ATTEMPT_PAUSE, ATTEMPTS_MAX, Client, ClientError, check, is_for_now, unexpected};
+use super::whereabouts::{self, FIND_COORDINATOR_VERSION, To};
+use super::{
+    ATTEMPT_PAUSE, ATTEMPTS_MAX, Client, ClientError, Links, check, is_for_now, unexpected,
+};
 use crate::clock;
 
 /// Which transaction protocol a producer speaks.
@@ -47,8 +50,8 @@ pub struct Kind {
 
 /// A producer with a transactional id.
 pub struct Producer {
-    client: Client,
-    address: String,
+    links: Links,
+    coordinator: To,
     transactional_id: String,
     kind: Kind,
     producer_id: i64,
@@ -61,12 +64,13 @@ pub struct Producer {
 
 /// Sends a request again for as long as the broker says "not now".
 macro_rules! persistently {
-    ($attempt:expr) => {{
+    ($links:expr, $attempt:expr) => {{
         let mut attempts = 0;
         loop {
             attempts += 1;
             match $attempt {
                 Err(error) if is_for_now(&error) && attempts < ATTEMPTS_MAX => {
+                    $links.forget();
                     tokio::time::sleep(ATTEMPT_PAUSE).await;
                 }
                 other => break other,
@@ -80,10 +84,10 @@ macro_rules! resending {
     ($producer:ident, $attempt:expr) => {{
         let mut reconnects = 0;
         loop {
-            match persistently!($attempt) {
+            match persistently!($producer.links, $attempt) {
                 Err(error) if $producer.may_resend(&error) && reconnects < ATTEMPTS_MAX => {
                     reconnects += 1;
-                    $producer.reconnect().await;
+                    tokio::time::sleep(ATTEMPT_PAUSE).await;
                 }
                 other => break other,
             }
@@ -93,7 +97,8 @@ macro_rules! resending {
 
 impl Producer {
     /// Connects and initialises: whatever this transactional id left open is aborted, and every
-    /// older producer of it fenced.
+    /// older producer of it fenced. Several addresses, with commas between them, are a cluster in which
+    /// it finds its coordinator and the leaders.
     ///
     /// # Errors
     /// As the calls.
@@ -102,8 +107,9 @@ impl Producer {
         transactional_id: &str,
         kind: Kind,
     ) -> Result<Self, ClientError> {
-        let mut client = Client::connect(address, transactional_id).await?;
-        persistently!(find_coordinator(&mut client, transactional_id).await)?;
+        let mut links = Links::new(address, transactional_id);
+        let coordinator = To::Coordinator(transactional_id.to_owned());
+        persistently!(links, find_coordinator(&mut links, &coordinator, transactional_id).await)?;
         let request = Request::InitProducerId(
             InitProducerIdRequestData::default()
                 .with_transactional_id(Some(KafkaString::from(transactional_id.to_owned())))
@@ -113,10 +119,10 @@ impl Producer {
         );
         let (version, _, _) = kind.protocol.versions();
         let (producer_id, producer_epoch) =
-            persistently!(init(&mut client, version, &request).await)?;
+            persistently!(links, init(&mut links, &coordinator, version, &request).await)?;
         Ok(Self {
-            client,
-            address: address.to_owned(),
+            links,
+            coordinator,
             transactional_id: transactional_id.to_owned(),
             kind,
             producer_id,
@@ -183,7 +189,8 @@ impl Producer {
         self.join(topic, partition).await?;
         let base_sequence = self.next_sequence(topic, partition);
         let data = self.batch(topic, partition, base_sequence, apps);
-        let base_offset = resending!(self, self.produce(&data).await)?;
+        let base_offset =
+            resending!(self, self.produce(&To::leader(topic, partition), &data).await)?;
         self.count(topic, partition, apps.len());
         Ok(base_offset)
     }
@@ -207,11 +214,12 @@ impl Producer {
             sequence = sequence.wrapping_add(apps.len() as i32);
         }
         let (_, version, _) = self.kind.protocol.versions();
+        let leader = To::leader(topic, partition);
         let mut offsets = Vec::new();
         let mut attempts = 0;
         while offsets.len() < all.len() {
             attempts += 1;
-            let answers = self.client.produce_in_row(version, &all[offsets.len()..]).await;
+            let answers = self.links.produce_in_row(&leader, version, &all[offsets.len()..]).await;
             let mut refused = None;
             for answer in answers {
                 match answer.and_then(|answer| base_offset(&answer)) {
@@ -224,10 +232,11 @@ impl Producer {
                 }
             }
             match refused {
-                Some(error) if attempts < ATTEMPTS_MAX && self.may_resend(&error) => {
-                    self.reconnect().await;
-                }
-                Some(error) if attempts < ATTEMPTS_MAX && is_for_now(&error) => {
+                Some(error)
+                    if attempts < ATTEMPTS_MAX
+                        && (self.may_resend(&error) || is_for_now(&error)) =>
+                {
+                    self.links.forget();
                     tokio::time::sleep(ATTEMPT_PAUSE).await;
                 }
                 Some(error) => return (offsets, Some(error)),
@@ -301,17 +310,9 @@ impl Producer {
         self.kind.resends && matches!(error, Io(_) | Closed | Timeout)
     }
 
-    /// Tries once; without success the next call fails again.
-    async fn reconnect(&mut self) {
-        tokio::time::sleep(ATTEMPT_PAUSE).await;
-        if let Ok(client) = Client::connect(&self.address, &self.transactional_id).await {
-            self.client = client;
-        }
-    }
-
     async fn end_once(&mut self, request: &Request) -> Result<(), ClientError> {
         let (_, _, version) = self.kind.protocol.versions();
-        let answer = match self.client.call(version, request).await? {
+        let answer = match self.links.call(&self.coordinator, version, request).await? {
             Response::EndTxn(answer) => answer,
             other => return Err(unexpected(&other)),
         };
@@ -333,7 +334,7 @@ impl Producer {
             .with_v3_and_below_producer_id(self.producer_id)
             .with_v3_and_below_producer_epoch(self.producer_epoch)
             .with_v3_and_below_topics(vec![topic]);
-        match self.client.call(3, &Request::AddPartitionsToTxn(data)).await? {
+        match self.links.call(&self.coordinator, 3, &Request::AddPartitionsToTxn(data)).await? {
             Response::AddPartitionsToTxn(answer) => {
                 let mut results = answer
                     .results_by_topic_v3_and_below
@@ -345,9 +346,13 @@ impl Producer {
         }
     }
 
-    async fn produce(&mut self, data: &ProduceRequestData) -> Result<i64, ClientError> {
+    async fn produce(
+        &mut self,
+        leader: &To,
+        data: &ProduceRequestData,
+    ) -> Result<i64, ClientError> {
         let (_, version, _) = self.kind.protocol.versions();
-        base_offset(&self.client.produce(version, data).await?)
+        base_offset(&self.links.produce(leader, version, data).await?)
     }
 }
 
@@ -363,25 +368,25 @@ fn base_offset(answer: &Response) -> Result<i64, ClientError> {
 
 /// Asks for the coordinator, as each producer does first: it is what creates the transaction log
 /// of a new broker.
-async fn find_coordinator(client: &mut Client, transactional_id: &str) -> Result<(), ClientError> {
-    const TRANSACTION: i8 = 1;
-    let request = Request::FindCoordinator(
-        FindCoordinatorRequestData::default()
-            .with_key(KafkaString::from(transactional_id.to_owned()))
-            .with_key_type(TRANSACTION),
-    );
-    match client.call(3, &request).await? {
+async fn find_coordinator(
+    links: &mut Links,
+    to: &To,
+    transactional_id: &str,
+) -> Result<(), ClientError> {
+    let request = whereabouts::find_coordinator(transactional_id);
+    match links.call(to, FIND_COORDINATOR_VERSION, &request).await? {
         Response::FindCoordinator(answer) => check(answer.error_code),
         other => Err(unexpected(&other)),
     }
 }
 
 async fn init(
-    client: &mut Client,
+    links: &mut Links,
+    to: &To,
     version: i16,
     request: &Request,
 ) -> Result<(i64, i16), ClientError> {
-    match client.call(version, request).await? {
+    match links.call(to, version, request).await? {
         Response::InitProducerId(answer) => {
             check(answer.error_code)?;
             Ok((answer.producer_id, answer.producer_epoch))

@@ -2,6 +2,8 @@
 //! once, whoever dies, and who is only restarted is not missed.
 #![cfg(not(madsim))]
 
+#[path = "members/admin.rs"]
+mod admin;
 mod crowd;
 
 use std::collections::BTreeMap;

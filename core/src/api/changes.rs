@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::clients::Broker;
 use super::context::Context;
+use super::controller;
 use super::delayed::{Delayed, DelayedChange};
 use crate::error::ErrorCode;
 use crate::wire::Response;
@@ -23,7 +24,7 @@ pub(super) fn append_all(
     }
     let change = DelayedChange {
         persisted: answer(ErrorCode::None),
-        failed: answer(ErrorCode::KafkaStorageError),
+        failed: answer(controller::not_made(broker)),
     };
     append(broker, context, records, change);
 }

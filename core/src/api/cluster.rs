@@ -16,6 +16,7 @@ use super::after_change::AfterChange;
 use super::authorized_operations;
 use super::clients::Broker;
 use super::context::Context;
+use super::controller;
 use crate::cluster::Member;
 use crate::error::ErrorCode;
 use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, TopicName, TopicPartition};
@@ -143,7 +144,7 @@ pub(crate) fn describe(
     let data = DescribeClusterResponseData {
         endpoint_type: BROKERS,
         cluster_id: KafkaString::from(String::from(broker.meta.cluster_id().unwrap_or(""))),
-        controller_id: broker.config.node_id,
+        controller_id: controller::id(broker),
         brokers: broker
             .members()
             .into_iter()

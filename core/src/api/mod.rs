@@ -15,6 +15,7 @@ mod cluster;
 mod configs;
 mod consumer_groups;
 mod context;
+mod controller;
 mod delayed;
 mod delete_records;
 mod dispatch;

@@ -1,5 +1,5 @@
-//! The controllers' quorum and the features it finalized: DescribeQuorum, UpdateFeatures. The one
-//! node is the quorum's leader and only voter.
+//! The controllers' quorum and the features it finalized: DescribeQuorum, UpdateFeatures. Every
+//! node is a voter, and the one that is named as the controller leads.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,7 +20,9 @@ use super::after_change::AfterChange;
 use super::changes;
 use super::clients::Broker;
 use super::context::Context;
+use super::controller;
 use super::delayed::DelayedChange;
+use crate::cluster::Member;
 use crate::error::ErrorCode;
 use crate::meta::{SUPPORTED, TRANSACTION_VERSION};
 use crate::types::{METADATA_TOPIC, PartitionId};
@@ -58,21 +60,21 @@ pub(crate) fn describe(
             }
         })
         .collect();
-    let listener = Listener {
-        name: KafkaString::from_static("PLAINTEXT"),
-        host: KafkaString::from(broker.config.advertised_host.clone()),
-        port: u16::try_from(broker.config.advertised_port).unwrap_or(0),
-        ..Default::default()
-    };
-    let own = QuorumNode {
-        node_id: broker.config.node_id,
-        listeners: alloc::vec![listener],
-        ..Default::default()
-    };
     let tells_nodes = served && context.version >= TELLS_NODES;
-    let nodes = if tells_nodes { alloc::vec![own] } else { Vec::new() };
+    let nodes =
+        if tells_nodes { broker.members().into_iter().map(node).collect() } else { Vec::new() };
     let data = DescribeQuorumResponseData { topics, nodes, ..Default::default() };
     broker.respond(context.id, Response::DescribeQuorum(data));
+}
+
+fn node(member: Member) -> QuorumNode {
+    let listener = Listener {
+        name: KafkaString::from_static("PLAINTEXT"),
+        host: KafkaString::from(member.host),
+        port: u16::try_from(member.port).unwrap_or(0),
+        ..Default::default()
+    };
+    QuorumNode { node_id: member.id, listeners: alloc::vec![listener], ..Default::default() }
 }
 
 fn unknown(partition_index: i32, version: i16) -> PartitionData {
@@ -89,19 +91,20 @@ fn unknown(partition_index: i32, version: i16) -> PartitionData {
 fn quorum(broker: &Broker, version: i16) -> PartitionData {
     let seen_ms = if version >= TELLS_TIMES { broker.now.wall_ms } else { -1 };
     let log = broker.partitions.get(&PartitionId::METADATA);
-    let high_watermark = log.map_or(0, crate::partition::Partition::high_watermark);
-    let voter = ReplicaState {
-        replica_id: broker.config.node_id,
+    let own_end = log.map_or(0, crate::partition::Partition::high_watermark);
+    let high_watermark = if broker.is_member() { broker.metadata_end() } else { own_end };
+    let voter = |member: &Member| ReplicaState {
+        replica_id: member.id,
         log_end_offset: high_watermark,
         last_fetch_timestamp: seen_ms,
         last_caught_up_timestamp: seen_ms,
         ..Default::default()
     };
     PartitionData {
-        leader_id: broker.config.node_id,
+        leader_id: controller::id(broker),
         leader_epoch: broker.meta.leader_epoch(),
         high_watermark,
-        current_voters: alloc::vec![voter],
+        current_voters: broker.members().iter().map(voter).collect(),
         ..Default::default()
     }
 }
@@ -150,7 +153,7 @@ pub(crate) fn update_features(
         })
     };
     let change =
-        DelayedChange { persisted: answer(code), failed: answer(ErrorCode::KafkaStorageError) };
+        DelayedChange { persisted: answer(code), failed: answer(controller::not_made(broker)) };
     let records = if request.validate_only { Vec::new() } else { records };
     changes::append(broker, context, records, change);
 }

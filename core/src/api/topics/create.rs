@@ -14,6 +14,7 @@ use kacrab_protocol::generated::create_topics_response::{
 use crate::api::after_change::AfterChange;
 use crate::api::clients::Broker;
 use crate::api::context::Context;
+use crate::api::controller;
 use crate::api::delayed::Delayed;
 use crate::error::ErrorCode;
 use crate::mark;
@@ -98,9 +99,14 @@ pub(crate) fn created(
             Ok(plan) if plan.records.is_empty() || exists(broker, &plan.name, plan.id) => {
                 made(broker, name, plan, context.version)
             }
+            // Another member was first.
+            Ok(plan) if broker.is_member() && broker.meta.topic(plan.name.as_str()).is_some() => {
+                let error = &MetaError::TopicExists;
+                refused(name, error.into(), alloc::format!("{error}"))
+            }
             Ok(_) => refused(
                 name,
-                ErrorCode::KafkaStorageError,
+                controller::not_made(broker),
                 "the topic could not be written to the metadata log".into(),
             ),
         })

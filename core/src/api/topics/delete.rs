@@ -12,6 +12,7 @@ use kacrab_protocol::generated::delete_topics_response::{
 use crate::api::after_change::AfterChange;
 use crate::api::clients::Broker;
 use crate::api::context::Context;
+use crate::api::controller;
 use crate::api::delayed::{Delayed, DeletedTopic};
 use crate::api::repeated::repeated;
 use crate::error::ErrorCode;
@@ -161,7 +162,7 @@ pub(crate) fn deleted(broker: &mut Broker, context: &Context, topics: &[DeletedT
         .map(|asked| {
             let still_there = broker.meta.topic_by_id(asked.id).is_some();
             let code = if asked.code == ErrorCode::None && still_there {
-                ErrorCode::KafkaStorageError
+                controller::not_made(broker)
             } else {
                 asked.code
             };

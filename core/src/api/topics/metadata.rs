@@ -15,6 +15,7 @@ use crate::api::after_change::AfterChange;
 use crate::api::authorized_operations;
 use crate::api::clients::Broker;
 use crate::api::context::Context;
+use crate::api::controller;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::meta::{MetaError, Topic, TopicSpec};
@@ -134,7 +135,7 @@ pub(super) fn answer(broker: &mut Broker, context: &Context, request: &MetadataR
             .meta
             .cluster_id()
             .map(|id| KafkaString::from(alloc::string::String::from(id))),
-        controller_id: broker.config.node_id,
+        controller_id: controller::id(broker),
         topics,
         cluster_authorized_operations: authorized_operations::if_asked(
             request.include_cluster_authorized_operations,

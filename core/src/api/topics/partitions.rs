@@ -14,6 +14,7 @@ use crate::api::after_change::AfterChange;
 use crate::api::changes;
 use crate::api::clients::Broker;
 use crate::api::context::Context;
+use crate::api::controller;
 use crate::api::delayed::DelayedChange;
 use crate::api::refuse::refuse;
 use crate::api::repeated::repeated;
@@ -57,7 +58,7 @@ pub(crate) fn create_partitions(
     };
     let change = DelayedChange {
         persisted: answer(ErrorCode::None),
-        failed: answer(ErrorCode::KafkaStorageError),
+        failed: answer(controller::not_made(broker)),
     };
     let plans = planned.iter().filter_map(|(_, plan)| plan.as_ref().ok());
     let validate_only = request.validate_only;

@@ -35,6 +35,8 @@ mod cluster;
 mod conn;
 #[cfg(not(madsim))]
 mod control;
+#[cfg(not(madsim))]
+mod crowd;
 mod doors;
 mod driven;
 mod entropy;

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
 use tokio::time::Instant;
-use verdict_judge::history::{ClientId, Event, Fetch, History, Outcome, Txn, deliver};
+use verdict_judge::history::{ClientId, Entry, Event, Fetch, History, Outcome, Txn, deliver};
 use verdict_judge::oracles::{self, Violation};
 
 /// A history that many clients write at once.
@@ -77,6 +77,13 @@ impl Recorder {
     pub fn write(&self, mut out: impl io::Write) -> io::Result<()> {
         self.shared().history.write_json_lines(&mut out)?;
         out.flush()
+    }
+
+    /// Shows the entries from this place on, and tells the place behind them.
+    pub(crate) fn each_from(&self, place: usize, show: impl FnMut(&Entry)) -> usize {
+        let entries = &self.shared().history.entries;
+        entries.iter().skip(place).for_each(show);
+        entries.len()
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {

@@ -16,6 +16,7 @@ mod groups;
 mod growth;
 mod link;
 mod list;
+pub(crate) mod members;
 mod mixed;
 mod paced;
 mod passing;

@@ -1,11 +1,14 @@
 //! `verdict bench`: its options.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, value_parser};
 
 use super::{EXIT_CONFIG, EXIT_FAILURE, Failure, entropy, entry};
+use crate::bench::members::Members;
 use crate::bench::{Bench, Target};
+use crate::crowd::{MEMBERS, Plan, unless_interrupted};
 
 /// Most brokers that are compared.
 const BENCH_TARGETS_MAX: usize = 2;
@@ -15,7 +18,7 @@ const BENCH_SECONDS_MAX: f64 = 3_600.0;
 #[derive(Debug, Args)]
 pub(super) struct Options {
     /// Address of a broker; given twice, both take turns and their ratios are told
-    #[arg(long, value_name = "HOST:PORT", required = true)]
+    #[arg(long, value_name = "HOST:PORT", required_unless_present = "members")]
     bootstrap: Vec<String>,
     /// How one gets in: a client's properties, as Apache Kafka's tools take them
     #[arg(long, value_name = "FILE")]
@@ -32,9 +35,28 @@ pub(super) struct Options {
     /// Which workloads, by a regular expression; growth-... run only when asked for
     #[arg(long, value_name = "REGEX", default_value = "")]
     workloads: regex::Regex,
+    /// Measure clusters of its own with so many members instead; the workloads are commits, idle,
+    /// records and handover
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(MEMBERS))]
+    #[arg(conflicts_with_all = ["bootstrap", "command_config", "pid", "rounds"])]
+    members: Option<u16>,
+    /// Their bucket. It gets new folders trial-..., which stay [default: a temporary folder]
+    #[arg(long, value_name = "BUCKET", conflicts_with = "bootstrap")]
+    bucket: Option<String>,
+    /// What is added to each request to the bucket, if its AWS_ENDPOINT is without TLS
+    #[arg(long, value_name = "MS", conflicts_with = "bootstrap")]
+    #[arg(value_delimiter = ',', default_value = "2,20,60")]
+    delays_ms: Vec<u16>,
+    /// One setting for the members by its Kafka name; repeatable
+    #[arg(short = 'o', value_name = "KEY=VALUE", conflicts_with = "bootstrap")]
+    set: Vec<String>,
 }
 
 pub(super) fn run(args: Options) -> Result<(), Failure> {
+    let round_ms = (args.seconds.clamp(0.01, BENCH_SECONDS_MAX) * 1_000.0) as u64;
+    if let Some(members) = args.members {
+        return of_members(args, members, Duration::from_millis(round_ms));
+    }
     if args.bootstrap.len() > BENCH_TARGETS_MAX {
         return Err(Failure::new(EXIT_CONFIG, "--bootstrap is given at most twice"));
     }
@@ -46,9 +68,27 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     let bench = Bench {
         targets,
         rounds: args.rounds,
-        round_ms: (args.seconds.clamp(0.01, BENCH_SECONDS_MAX) * 1_000.0) as u64,
+        round_ms,
         workloads: args.workloads,
         tag: (entropy >> 96) as u64,
     };
     bench.run_by(&entry, &mut std::io::stdout()).map_err(|error| Failure::new(EXIT_FAILURE, error))
+}
+
+fn of_members(args: Options, members: u16, round: Duration) -> Result<(), Failure> {
+    let failed = |error: std::io::Error| Failure::new(EXIT_FAILURE, error);
+    let program = std::env::current_exe().map_err(failed)?;
+    let bench = Members {
+        plan: Plan { program, members, bucket: args.bucket, settings: args.set },
+        delays: args.delays_ms.into_iter().map(|ms| Duration::from_millis(ms.into())).collect(),
+        round,
+        workloads: args.workloads,
+    };
+    if !bench.has_work() {
+        let reason = "--workloads matches none of commits, idle, records and handover";
+        return Err(Failure::new(EXIT_CONFIG, reason));
+    }
+    let runtime = tokio::runtime::Runtime::new().map_err(failed)?;
+    let done = runtime.block_on(unless_interrupted(bench.run(&mut std::io::stdout())));
+    done.map_err(failed)?.map_err(|error| Failure::new(EXIT_FAILURE, error))
 }

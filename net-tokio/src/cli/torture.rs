@@ -4,10 +4,12 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, value_parser};
 
-use super::{EXIT_FAILURE, EXIT_VIOLATION, Failure};
+use super::{EXIT_CONFIG, EXIT_FAILURE, EXIT_VIOLATION, Failure};
+use crate::crowd::{MEMBERS, unless_interrupted};
 use crate::recorder::Recorder;
+use crate::torture::members::{self, Death, Members};
 use crate::torture::{self, Deaths, There, Torture};
 
 #[derive(Debug, Args)]
@@ -25,11 +27,21 @@ pub(super) struct Options {
     #[arg(short = 'o', value_name = "KEY=VALUE", conflicts_with = "bootstrap")]
     set: Vec<String>,
     /// A broker that is there already, of whatever make, instead of one of its own. It must be yours: it
-    /// gets a new topic, and load
-    #[arg(long, value_name = "HOST:PORT")]
+    /// gets a new topic, and load. Of a cluster name several, with commas between them
+    #[arg(long, value_name = "HOST:PORT", group = "mortal")]
     bootstrap: Option<String>,
-    /// The command that kills it; without one it lives
-    #[arg(long, value_name = "COMMAND", requires = "bootstrap", requires = "start")]
+    /// A cluster of its own with so many members over one bucket, instead of one broker
+    #[arg(long, value_name = "N", conflicts_with = "bootstrap")]
+    #[arg(value_parser = value_parser!(u16).range(MEMBERS))]
+    members: Option<u16>,
+    /// Their bucket. It gets a new folder trial-..., which stays [default: a temporary folder]
+    #[arg(long, value_name = "BUCKET", requires = "members", group = "mortal")]
+    bucket: Option<String>,
+    /// How they die, in turn, with commas between [default: in all ways that the bucket allows]
+    #[arg(long, value_name = "KINDS", requires = "members", value_delimiter = ',')]
+    deaths: Vec<Death>,
+    /// The command that kills what --bootstrap or --bucket names; without one it lives
+    #[arg(long, value_name = "COMMAND", requires = "mortal", requires = "start")]
     kill: Option<String>,
     /// The command that starts it again, on the same data
     #[arg(long, value_name = "COMMAND", requires = "kill")]
@@ -40,6 +52,9 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(args: Options) -> Result<(), Failure> {
+    if args.members.is_some() && args.producers == 0 {
+        return Err(Failure::new(EXIT_CONFIG, "--members needs a producer at least"));
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -54,7 +69,6 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     };
     let deaths = args.kill.zip(args.start).map(|(kill, start)| Deaths { kill, start });
     let kills = if args.bootstrap.is_some() && deaths.is_none() { 0 } else { args.rounds };
-    let there = args.bootstrap.map(|address| There { address, deaths });
     let unwritable = |error: std::io::Error| {
         let path = args.history.as_deref().unwrap_or(Path::new(""));
         Failure::new(EXIT_FAILURE, format_args!("{}: {error}", path.display()))
@@ -62,12 +76,22 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     // Before the run: a violation must not be lost for want of a file.
     let history = args.history.as_ref().map(File::create).transpose().map_err(unwritable)?;
     let recorder = Recorder::default();
-    let done = runtime.block_on(torture::run_recorded(&torture, there.as_ref(), &recorder));
+    let done = if let Some(count) = args.members {
+        let members =
+            Members { count, bucket: args.bucket, bucket_deaths: deaths, deaths: args.deaths };
+        let done =
+            runtime.block_on(unless_interrupted(members::run(&torture, &members, &recorder)));
+        done.unwrap_or_else(|error| Err(error.into())).map(|report| report.to_string())
+    } else {
+        let there = args.bootstrap.map(|address| There { address, deaths });
+        let done = runtime.block_on(torture::run_recorded(&torture, there.as_ref(), &recorder));
+        done.map(|summary| format!("{kills} kills survived: {summary}"))
+    };
     let written = history.map_or(Ok(()), |file| recorder.write(BufWriter::new(file)));
     match done {
-        Ok(summary) => {
+        Ok(report) => {
             let mut stdout = std::io::stdout();
-            writeln!(stdout, "{kills} kills survived: {summary}").unwrap_or(());
+            writeln!(stdout, "{report}").unwrap_or(());
             written.map_err(unwritable)
         }
         Err(error) => {

@@ -3,8 +3,9 @@
 //! The broker is a child process of this very program on a data directory of its own ([`own`]), or any
 //! broker that is there already, with a command that kills it and one that starts it ([`there`]). It
 //! dies at a moment that differs from round to round. At the end it is started once more, the log is
-//! read back, and the simulator's oracles have the word.
+//! read back, and the simulator's oracles have the word. A cluster has more ways to die ([`members`]).
 
+pub(crate) mod members;
 mod own;
 mod there;
 
@@ -13,12 +14,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use verdict_judge::history::Event;
 
 use self::own::Own;
 pub use self::there::{Deaths, There};
 use crate::recorder::{Recorder, Summary};
-use crate::workload::{self, RunError};
+use crate::workload::{self, RunError, Target};
 
 /// Partitions of the topic under load.
 const PARTITIONS: u16 = 3;
@@ -78,6 +80,34 @@ impl Broker<'_> {
     }
 }
 
+/// Producers and a reader at work.
+struct Load {
+    stop: watch::Sender<bool>,
+    clients: JoinSet<()>,
+}
+
+impl Load {
+    async fn start(target: &Target, recorder: &Recorder, producers: u16) -> Result<Self, RunError> {
+        workload::prepare(target).await?;
+        let (stop, stopped) = watch::channel(false);
+        let mut clients = JoinSet::new();
+        clients.spawn(workload::read(target.clone(), recorder.clone(), stopped.clone()));
+        for client in 1..=producers {
+            let (target, recorder) = (target.clone(), recorder.clone());
+            clients.spawn(workload::produce(target, recorder, client, stopped.clone()));
+        }
+        Ok(Self { stop, clients })
+    }
+
+    async fn stop(mut self) -> Result<(), TortureError> {
+        self.stop.send_replace(true);
+        while let Some(ended) = self.clients.join_next().await {
+            ended?;
+        }
+        Ok(())
+    }
+}
+
 /// Runs it.
 ///
 /// # Errors
@@ -108,19 +138,7 @@ pub async fn run_recorded(
             (Broker::Own(own), target)
         }
     };
-    workload::prepare(&target).await?;
-    let (stop, stopped) = watch::channel(false);
-    let clients: Vec<_> = (0..=torture.producers)
-        .map(|client| {
-            let (target, recorder, stop) = (target.clone(), recorder.clone(), stopped.clone());
-            tokio::spawn(async move {
-                match client {
-                    0 => workload::read(target, recorder, stop).await,
-                    _ => workload::produce(target, recorder, client, stop).await,
-                }
-            })
-        })
-        .collect();
+    let load = Load::start(&target, recorder, torture.producers).await?;
     for round in 0..torture.rounds {
         // Most lives count from when it serves; one in four may end while it recovers.
         if round % 4 != 3 {
@@ -131,10 +149,7 @@ pub async fn run_recorded(
     }
     workload::until_it_serves(&target).await?;
     tokio::time::sleep(Duration::from_millis(torture.life_ms)).await;
-    stop.send_replace(true);
-    for client in clients {
-        client.await?;
-    }
+    load.stop().await?;
     let summary = workload::judge(&target, recorder, torture.producers).await?;
     if let Broker::Own(own) = broker {
         own.kill()?;

@@ -13,10 +13,10 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 /// How often is looked whether it has ended.
 const COMMAND_PAUSE: Duration = Duration::from_millis(20);
 
-/// A broker that is there already. It is one node: its clients ask nobody who leads.
+/// A broker that is there already.
 #[derive(Clone, Debug)]
 pub struct There {
-    /// Its `HOST:PORT`.
+    /// Its `HOST:PORT`. Only if there are several, with commas between them, clients ask who leads.
     pub address: String,
     /// How it dies; `None` for one that lives.
     pub deaths: Option<Deaths>,
@@ -46,7 +46,7 @@ impl There {
 }
 
 /// Runs a command to its end. What it prints goes to stderr: stdout has the result.
-async fn command(text: &str) -> io::Result<()> {
+pub(super) async fn command(text: &str) -> io::Result<()> {
     let mut child =
         Command::new("sh").args(["-c", text]).stdin(Stdio::null()).stdout(io::stderr()).spawn()?;
     match tokio::time::timeout(COMMAND_TIMEOUT, ended(&mut child)).await {

@@ -1,0 +1,32 @@
+//! The server of a bucket, where a relay can stand before it: one that speaks S3 without TLS. With TLS
+//! the relay's address would not be the one in the certificate.
+
+/// What the environment may call it, the name that counts most first.
+pub(super) const NAMES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+
+/// Its `HOST:PORT`.
+pub(super) fn of(bucket: &str) -> Option<String> {
+    bucket.strip_prefix("s3://")?;
+    server(NAMES.into_iter().find_map(std::env::var_os)?.to_str()?)
+}
+
+fn server(url: &str) -> Option<String> {
+    let server = url.strip_prefix("http://")?.trim_end_matches('/');
+    let has_port = server.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let port = if has_port { "" } else { ":80" };
+    (!server.contains('/')).then(|| format!("{server}{port}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_whole_server_without_tls_gets_a_relay() {
+        assert_eq!(server("http://127.0.0.1:9000/").as_deref(), Some("127.0.0.1:9000"));
+        assert_eq!(server("http://[::1]").as_deref(), Some("[::1]:80"));
+        assert_eq!(server("https://store.example"), None);
+        assert_eq!(server("http://store.example/s3"), None);
+        assert_eq!(of("/a/folder"), None);
+    }
+}

@@ -10,7 +10,7 @@ use super::{EXIT_CONFIG, EXIT_FAILURE, EXIT_VIOLATION, Failure};
 use crate::crowd::{MEMBERS, unless_interrupted};
 use crate::recorder::Recorder;
 use crate::torture::members::{self, Death, Members};
-use crate::torture::{self, Deaths, There, Torture};
+use crate::torture::{self, Deaths, There, Torture, TortureError};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -96,7 +96,13 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
         }
         Err(error) => {
             let code = if error.is_violation() { EXIT_VIOLATION } else { EXIT_FAILURE };
-            Err(Failure::new(code, error))
+            match error {
+                // It names the member or the client, and is seldom about starting a process.
+                TortureError::Process(error) if args.members.is_some() => {
+                    Err(Failure::new(code, error))
+                }
+                error => Err(Failure::new(code, error)),
+            }
         }
     }
 }

@@ -37,9 +37,8 @@ impl Links {
     /// Connects to nobody yet.
     pub(crate) fn new(addresses: &str, client_id: &str) -> Self {
         let mut bootstrap: Vec<_> = addresses.split(',').map(|one| one.trim().to_owned()).collect();
-        // Not all clients begin with the same broker.
-        let first = client_id.bytes().map(usize::from).sum::<usize>() % bootstrap.len();
-        bootstrap.rotate_left(first);
+        // A client that starts anew must not be misled by the same broker each time.
+        fastrand::shuffle(&mut bootstrap);
         let client_id = client_id.to_owned();
         Self { bootstrap, client_id, known: BTreeMap::new(), idle: BTreeMap::new() }
     }

@@ -71,6 +71,12 @@ impl Purgatory {
         self.connections.range(all).map(|(_, id)| *id).collect()
     }
 
+    /// The requests of a connection that wait, the oldest first.
+    pub(super) fn waiting_of(&self, conn: ConnId) -> impl Iterator<Item = &(Context, Delayed)> {
+        let all = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
+        self.connections.range(all).filter_map(|(_, id)| self.requests.get(id))
+    }
+
     pub(super) fn insert_concurrent(&mut self, transactional_id: String, id: RequestId) {
         self.concurrent.entry(transactional_id).or_default().insert(id);
     }

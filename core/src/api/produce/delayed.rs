@@ -28,6 +28,8 @@ pub(crate) struct DelayedProduce {
     pub(super) open: usize,
     /// Set while a `VerifyAgain` timer runs.
     pub(super) retry_at: Option<Timestamp>,
+    /// It waits for an earlier one of its connection ([`line`](mod@super::line)).
+    pub(super) is_in_line: bool,
 }
 
 /// One partition of a Produce.

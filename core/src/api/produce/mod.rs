@@ -7,6 +7,7 @@
 mod answer;
 mod append;
 pub(super) mod delayed;
+mod line;
 mod result;
 mod verify;
 
@@ -21,7 +22,7 @@ use crate::access::{Operation, Resource};
 use crate::batch::{FaultScope, Screened};
 use crate::broker::Timer;
 use crate::error::ErrorCode;
-use crate::io::RequestId;
+use crate::io::{ConnId, RequestId};
 use crate::mark;
 use crate::time::Timestamp;
 use crate::types::TopicPartition;
@@ -48,6 +49,10 @@ pub(crate) fn handle(broker: &mut Broker, context: Context, request: ProduceRequ
     }
     if several_producers(&produce) {
         return answer::fail(broker, &context, produce, ErrorCode::InvalidProducerIdMapping);
+    }
+    if line::must_wait(broker, &context, &produce) {
+        produce.is_in_line = true;
+        return answer_or_wait(broker, context, produce);
     }
     verify_and_append(broker, context, produce);
 }
@@ -102,6 +107,7 @@ fn prepare(broker: &Broker, context: &Context, request: ProduceRequest) -> Delay
         parts,
         open,
         retry_at: None,
+        is_in_line: false,
     }
 }
 
@@ -163,13 +169,28 @@ pub(super) fn verified(
         forbid(broker, &context, &mut produce);
         append::append_all(broker, &context, &mut produce);
     }
+    let conn = context.conn;
     answer_or_wait(broker, context, produce);
+    move_line(broker, conn);
+}
+
+/// Takes up what stood in line behind a request that is appended or refused by now.
+fn move_line(broker: &mut Broker, conn: ConnId) {
+    while let Some(id) = line::next(broker, conn)
+        && let Some((context, Delayed::Produce(mut produce))) = broker.clients.purgatory.take(id)
+    {
+        produce.is_in_line = false;
+        forbid(broker, &context, &mut produce);
+        verify_and_append(broker, context, produce);
+    }
 }
 
 /// The time has come to ask the coordinator again, or the transaction has moved on.
 pub(super) fn verify_again(broker: &mut Broker, context: Context, mut produce: DelayedProduce) {
     if verify::end_retry(broker, context.id, &mut produce) {
+        let conn = context.conn;
         verify_and_append(broker, context, produce);
+        move_line(broker, conn);
     } else {
         answer_or_wait(broker, context, produce);
     }

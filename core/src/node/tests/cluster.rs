@@ -258,6 +258,23 @@ fn a_transaction_commits_in_a_partition_of_another_member() {
 }
 
 #[test]
+fn batches_of_a_connection_are_taken_in_order_whichever_verification_is_answered_first() {
+    let mut pair = Pair::start();
+    let who = pair.init(1);
+    let sent = [0, 1, 2].map(|sequence| {
+        pair.members[1].send(12, produce(12, Some("a"), "t-0", batch(who, sequence, 1, true)))
+    });
+    pair.members[1].wanted.reverse();
+    for _ in 0..20 {
+        pair.settle();
+        pair.members.iter_mut().for_each(|member| member.pass_ms(20));
+    }
+    let offsets = sent.map(|id| super::verbs::produced(pair.members[1].take(id).unwrap()));
+    assert_eq!(offsets, [Ok(0), Ok(1), Ok(2)]);
+    assert_eq!(pair.sent, [(1, 5, "partitions")], "the first one has asked for all");
+}
+
+#[test]
 fn a_member_that_does_not_know_markers_of_version_2_gets_version_1() {
     let mut pair = Pair::start();
     pair.of_old.push(2);

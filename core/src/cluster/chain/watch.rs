@@ -19,8 +19,8 @@ use crate::time::Timestamp;
 /// What is found out next.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Is the next number there? That costs a twelfth of a list. `true` when the one before just was.
-    Probing(bool),
+    /// Is the next number there? That costs a twelfth of a list. So many before it just were.
+    Probing(u8),
     /// Which numbers are there?
     Looking,
     /// Is the last one a seal? Its writer may not have lived to say so, and there is one for each life.
@@ -106,7 +106,7 @@ impl Watch {
     /// It has written something: all begins anew.
     fn grew(&mut self, now: Timestamp, end: u64) {
         let is_busy = self.patience_ms == 0 || end != self.end + 1;
-        self.step = if is_busy { Step::Looking } else { Step::Probing(false) };
+        self.step = if is_busy { Step::Looking } else { Step::Probing(0) };
         (self.end, self.since, self.alive_at) = (end, Some(now), self.missed_at);
         self.next_at = now.after_ms(self.look_ms);
     }
@@ -115,7 +115,7 @@ impl Watch {
     fn wait(&mut self, now: Timestamp) {
         let over = self.since.unwrap_or(now).after_ms(self.patience_ms);
         (self.missed_at, self.next_at) = (now, now.after_ms(self.look_ms).min(over));
-        self.step = if self.next_at < over { Step::Probing(false) } else { Step::Looking };
+        self.step = if self.next_at < over { Step::Probing(0) } else { Step::Looking };
     }
 
     /// Takes the answer to the last operation; where the life was sealed, if it was. `writer` and
@@ -150,11 +150,12 @@ impl Watch {
         self.pause = Pause::default();
         match (&self.step, outcome) {
             (Step::Probing(_), BucketOutcome::Absent) => self.wait(now),
-            (Step::Probing(false), _) => {
+            // An idle life may write just after one look and just before the next.
+            (&Step::Probing(found @ (0 | 1)), _) => {
                 self.grew(now, self.end + 1);
-                (self.step, self.next_at) = (Step::Probing(true), now);
+                (self.step, self.next_at) = (Step::Probing(found + 1), now);
             }
-            (Step::Probing(true), _) => self.step = Step::Looking,
+            (Step::Probing(_), _) => self.step = Step::Looking,
             (Step::Looking, BucketOutcome::Keys(names)) => {
                 self.looked(now, Found::read(self.life, &names).end, (writer, nonce));
                 self.missed_at = now;

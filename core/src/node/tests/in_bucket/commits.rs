@@ -80,13 +80,17 @@ fn nobody_hears_of_a_decision_that_never_reaches_the_bucket() {
     let asked = crowd.member(node).send(5, end("a", who, COMMIT));
     for ms in [1_000, 7_000] {
         crowd.pass_ms(ms);
-        both.iter().for_each(|to| assert_eq!(crowd.read(to, 0), [], "{to}"));
+        for to in &both {
+            assert!(crowd.read(to, 0).is_empty(), "{to}");
+        }
     }
     assert!(crowd.member(node).was_dismissed(asked));
     crowd.cut_off = None;
     crowd.pass_ms(2_000);
     assert!(ended(crowd.ask(3 - node, 5, end("a", who, ABORT))).is_ok(), "it was open");
-    both.iter().for_each(|to| assert_eq!(crowd.read(to, 0), [], "{to}"));
+    for to in &both {
+        assert!(crowd.read(to, 0).is_empty(), "{to}");
+    }
 }
 
 #[test]

@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 
 use crate::batch::{BatchBuilder, Screened};
 use crate::cluster::{
-    BucketOp, BucketSilent, BucketTicket, ClusterInput, ClusterOutput, PeerError, PeerRequestId,
+    BucketOp, BucketOutcome, BucketSilent, BucketTicket, ClusterInput, ClusterOutput, PeerError,
+    PeerRequestId,
 };
 use crate::config::BrokerConfig;
 use crate::io::{Input, RequestId};
@@ -31,6 +32,8 @@ pub(super) struct Crowd {
     pub(super) bucket: Bucket,
     /// What the bucket was asked for: the kind of operation, and the name.
     pub(super) asked: Vec<(&'static str, String)>,
+    /// Bytes that were read from it.
+    pub(super) read_bytes: usize,
     /// How long a creation takes.
     pub(super) creation_ms: u64,
     /// A member that gets no answer from the bucket.
@@ -55,6 +58,7 @@ impl Crowd {
             members: BTreeMap::new(),
             bucket: Bucket::default(),
             asked: Vec::new(),
+            read_bytes: 0,
             creation_ms: 0,
             cut_off: None,
             alone: None,
@@ -77,8 +81,14 @@ impl Crowd {
 
     pub(super) fn join(&mut self, node: i32) {
         self.begin(node);
-        self.pass_ms(STEP_MS);
-        assert!(self.members[&node].ready, "{:?}", self.members[&node].faults);
+        // One step to read the metadata, and one to end the life before.
+        self.pass_ms(2 * STEP_MS);
+        assert!(
+            self.members[&node].ready,
+            "{:?} after {:?}",
+            self.members[&node].faults,
+            self.asked.last_chunk::<9>()
+        );
     }
 
     /// SIGTERM.
@@ -158,6 +168,9 @@ impl Crowd {
         } else {
             Ok(self.bucket.perform(op))
         };
+        if let Ok(BucketOutcome::Bytes(bytes)) = &result {
+            self.read_bytes += bytes.len();
+        }
         self.tell(node, ClusterInput::Bucket { ticket, result });
     }
 

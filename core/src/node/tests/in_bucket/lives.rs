@@ -205,16 +205,3 @@ fn a_start_reads_few_objects_however_many_changes_there_were() {
         assert!(crowd.count("get", "metadata/") < reads_max, "{}", crowd.count("get", "metadata/"));
     }
 }
-
-#[test]
-fn what_an_idle_member_asks_of_the_bucket_does_not_grow_with_their_number() {
-    for count in [10, 100] {
-        let mut crowd = Crowd::start(&(1..=count).collect::<Vec<_>>());
-        crowd.pass_ms(6_000);
-        crowd.asked.clear();
-        crowd.pass_ms(30_000);
-        let each = |op| 2 * crowd.count(op, "") / crowd.members.len();
-        let minute = (each("create"), each("list"), each("get") + each("read"));
-        assert!(minute.0 <= 30 && minute.1 <= 1 && minute.2 <= 330, "{count}: {minute:?}");
-    }
-}

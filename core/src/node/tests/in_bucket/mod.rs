@@ -5,3 +5,4 @@ mod crowd;
 mod lives;
 mod logs;
 mod operators;
+mod scale;

@@ -1,0 +1,75 @@
+//! What grows with members and with partitions, counted.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use super::crowd::Crowd;
+
+/// Requests of all members together, and the bytes that they read.
+#[derive(Debug)]
+struct Cost {
+    creations: usize,
+    lists: usize,
+    reads: usize,
+    read_bytes: usize,
+}
+
+fn cost_of(crowd: &mut Crowd, deed: impl FnOnce(&mut Crowd)) -> Cost {
+    crowd.asked.clear();
+    crowd.read_bytes = 0;
+    deed(crowd);
+    let count = |op| crowd.count(op, "");
+    Cost {
+        creations: count("create"),
+        lists: count("list"),
+        reads: count("get") + count("read"),
+        read_bytes: crowd.read_bytes,
+    }
+}
+
+/// Members at rest, with a record of 100 bytes in each partition.
+fn at_rest(members: i32, partitions: i32) -> Crowd {
+    let nodes: Vec<_> = (1..=members).collect();
+    let mut crowd = Crowd::with(&nodes, |config| config.verdict_journal_bytes = 64 << 20);
+    crowd.create(partitions, &[]);
+    (0..partitions).for_each(|at| assert_eq!(crowd.put(&format!("t-{at}"), 0, 100), 0));
+    crowd.pass_ms(12_000);
+    crowd
+}
+
+fn let_one_die(crowd: &mut Crowd) {
+    crowd.members.remove(&1);
+    crowd.pass_ms(10_000);
+}
+
+#[test]
+fn what_an_idle_member_asks_of_the_bucket_does_not_grow_with_their_number() {
+    for members in [4, 40] {
+        let mut crowd = at_rest(members, 1);
+        let cost = cost_of(&mut crowd, |crowd| crowd.pass_ms(20_000));
+        let [creations, lists, reads] =
+            [cost.creations, cost.lists, cost.reads].map(|all| all / crowd.members.len());
+        assert!(creations <= 10 && lists == 0 && reads <= 115, "{members}: {cost:?}");
+    }
+}
+
+#[test]
+fn a_death_takes_no_request_for_each_partition() {
+    let cost = cost_of(&mut at_rest(3, 3_000), let_one_die);
+    assert!(cost.creations < 30 && cost.lists < 100 && cost.reads < 700, "{cost:?}");
+    assert!(cost.read_bytes < 1 << 20, "{cost:?}");
+}
+
+#[test]
+#[ignore = "prints the table of docs/manual/cluster-sizes.md"]
+fn what_grows() {
+    for (members, partitions) in [(10, 1_000), (10, 10_000), (100, 10_000)] {
+        let mut crowd = at_rest(members, partitions);
+        std::println!("{members} members, {partitions} partitions");
+        std::println!("  metadata: {} bytes", crowd.bytes("metadata/"));
+        std::println!("  10 s: {:?}", cost_of(&mut crowd, |crowd| crowd.pass_ms(10_000)));
+        std::println!("  10 s after a death: {:?}", cost_of(&mut crowd, let_one_die));
+        std::println!("  a start: {:?}", cost_of(&mut crowd, |crowd| crowd.join(1)));
+        std::println!("  10 s after it: {:?}", cost_of(&mut crowd, |crowd| crowd.pass_ms(10_000)));
+    }
+}

@@ -54,7 +54,7 @@ struct Pause {
 
 impl Pause {
     const FIRST_MS: u64 = 10;
-    const DOUBLED_MAX: u32 = 7;
+    const DOUBLED_MAX: u32 = 6;
 
     /// When to try again after one more failure.
     fn next(&mut self, now: Timestamp) -> Timestamp {

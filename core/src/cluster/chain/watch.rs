@@ -49,6 +49,8 @@ pub(crate) struct Watch {
     /// The first number that was missing when it was last looked at, and since when.
     end: u64,
     since: Option<Timestamp>,
+    /// A bucket that did not answer here may not have there either: it gets the time to try again.
+    spared_until: Timestamp,
     step: Step,
     is_waiting: bool,
     next_at: Timestamp,
@@ -66,6 +68,7 @@ impl Watch {
             alive_at: Timestamp::default(),
             end: 0,
             since: None,
+            spared_until: Timestamp::default(),
             step: Step::Looking,
             is_waiting: false,
             next_at: Timestamp::default(),
@@ -113,7 +116,7 @@ impl Watch {
 
     /// It has not: it is looked at again, and at last by a list.
     fn wait(&mut self, now: Timestamp) {
-        let over = self.since.unwrap_or(now).after_ms(self.patience_ms);
+        let over = self.since.unwrap_or(now).after_ms(self.patience_ms).max(self.spared_until);
         (self.missed_at, self.next_at) = (now, now.after_ms(self.look_ms).min(over));
         self.step = if self.next_at < over { Step::Probing(0) } else { Step::Looking };
     }
@@ -145,6 +148,7 @@ impl Watch {
         }
         let Ok(outcome) = result else {
             self.next_at = self.pause.next(now);
+            self.spared_until = self.next_at.after_ms(2 * self.next_at.ms_since(now));
             return None;
         };
         self.pause = Pause::default();
@@ -184,7 +188,7 @@ impl Watch {
             let Some(since) = self.since.filter(|_| end == self.end) else {
                 return self.grew(now, end);
             };
-            if since.after_ms(self.patience_ms) > now {
+            if since.after_ms(self.patience_ms).max(self.spared_until) > now {
                 return self.wait(now);
             }
         }
@@ -278,6 +282,19 @@ mod tests {
         let mut second = Watch::new(LIFE, LEASE_MS);
         let again = watch(&mut second, (9_000, 20_000), &mut bucket, |_, _| {});
         assert_eq!((again.map(|(_, end)| end), bucket.objects.len()), (Some(1), 2));
+    }
+
+    #[test]
+    fn nobody_is_sealed_for_the_time_in_which_the_bucket_was_away() {
+        let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
+        assert_eq!(watch(&mut watched, (0, 1), &mut bucket, |_, _| {}), None);
+        for now in (1..10_000).map(|ms| Timestamp(ms * 1_000)) {
+            if watched.op(now).is_some() {
+                watched.answered(now, (Life(1), 1), Err(crate::cluster::BucketSilent));
+            }
+        }
+        assert_eq!(watch(&mut watched, (10_000, 11_200), &mut bucket, |_, _| {}), None);
+        assert!(watch(&mut watched, (11_200, 12_000), &mut bucket, |_, _| {}).is_some());
     }
 
     #[test]

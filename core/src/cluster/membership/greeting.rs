@@ -10,7 +10,6 @@ use alloc::collections::{BTreeMap, VecDeque};
 use super::{Membership, Said};
 use crate::cluster::metadata::entry::Entry;
 use crate::cluster::{Life, NodeId};
-use crate::io::RequestId;
 use crate::time::Timestamp;
 
 /// How long a member may take to read what it is told of, at most, in ms.
@@ -36,8 +35,8 @@ pub(super) struct Greetings {
     others: BTreeMap<Life, Other>,
     /// Ends of the metadata behind own changes, and until when others are waited for to have them.
     unspread: VecDeque<(u64, Timestamp)>,
-    /// Greetings of others: what is to be read before the answer, and until when.
-    unanswered: VecDeque<(RequestId, u64, Timestamp)>,
+    /// Greetings of others: the request's number, what is to be read before the answer, and until when.
+    unanswered: VecDeque<(u64, u64, Timestamp)>,
     /// When somebody answered last, and when somebody greeted.
     reached_at: Timestamp,
     greeted_at: Timestamp,
@@ -142,7 +141,7 @@ impl Membership {
     }
 
     /// Another member says that the metadata end here.
-    pub(crate) fn greeted(&mut self, now: Timestamp, id: RequestId, end: u64) {
+    pub(crate) fn greeted(&mut self, now: Timestamp, id: u64, end: u64) {
         self.greetings.greeted_at = now;
         self.greetings.unanswered.push_back((id, end, now.after_ms(self.reading_ms())));
         if end > self.state.next() {

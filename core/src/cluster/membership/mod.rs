@@ -58,7 +58,6 @@ use crate::cluster::{
     ClusterInput, ClusterOutput, ConfirmId, Contact, Life, NodeId, Pause, SharedChange, Told,
 };
 use crate::ids::IdSource;
-use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
 
 /// Producer ids that a member gets at once.
@@ -90,7 +89,7 @@ pub(crate) enum Said {
     /// A greeting with this number goes to a member.
     Greeting(u64, NodeId),
     /// Another member's is answered.
-    GreetedBack(RequestId),
+    GreetedBack(u64),
     /// Something that people have to know.
     Fault(String),
 }

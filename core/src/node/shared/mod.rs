@@ -11,7 +11,7 @@ use crate::cluster::{
     ClusterInput, ClusterOutput, Membership, MembershipConfig, NodeState, PeerRequestId, Said,
     Told, greeting,
 };
-use crate::io::{FileError, FileOp, FileOutcome, Input, Output, Ticket};
+use crate::io::{FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
 use crate::time::Now;
 
 /// Added to the numbers of what its part in the cluster has under way; the broker's are never as high.
@@ -54,7 +54,7 @@ impl Shared {
             }
             Input::Request { id, conn, ref request, .. } => {
                 if let Some(end) = greeting::read(request).filter(|_| broker.may_be_member(conn)) {
-                    membership.greeted(now.at, id, end);
+                    membership.greeted(now.at, id.0, end);
                     return None;
                 }
                 self.gate.asked(id, conn);
@@ -153,6 +153,7 @@ impl Shared {
                 return Some(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
             }
             Said::GreetedBack(id) => {
+                let id = RequestId(id);
                 return Some(Output::Respond { id, response: greeting::response() });
             }
             Said::Read(ticket, read) => {

@@ -65,7 +65,8 @@ fn small_objects_of_a_log_become_large_ones() {
         crowd.join(1);
     }
     crowd.pass_ms(UPKEEP_MS);
-    assert_eq!(crowd.bucket.in_folder("segments").count(), 2 + 8);
+    let pieces = crowd.bucket.in_folder("segments").filter(|(key, _)| !key.contains("known"));
+    assert_eq!(pieces.count(), 2 + 8);
     assert!(crowd.read("t-0", 0).into_iter().eq(0..40));
 }
 

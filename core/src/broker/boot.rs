@@ -279,6 +279,8 @@ impl<L: Listener> Broker<L> {
         partition.lead(epoch);
         let (id, topic) = (partition.id(), partition.topic().clone());
         let start = partition.log_start();
+        // What is still read for an earlier time as its leader must not get into this one.
+        self.loads.retain(|_, load| load.partition != id);
         self.partitions.insert(id, partition);
         self.tell_beginnings(id);
         self.set_segment_limits(id);

@@ -42,6 +42,10 @@ impl<L: Listener> Broker<L> {
     /// A read of a log that is being loaded has ended.
     pub(super) fn load_read(&mut self, load: Load, result: Result<Batches, StorageError>) {
         let Load { into: loading, partition, next } = load;
+        // A member has given the partition up meanwhile.
+        if self.is_member() && !self.partitions.contains_key(&partition) {
+            return;
+        }
         match result {
             Ok(found) => match self.load_parts(loading, &found.parts) {
                 Some(after) if after > next => self.load_on(loading, partition, after),

@@ -16,6 +16,7 @@ mod in_bucket;
 mod level_change;
 mod log_cleaning;
 mod looks;
+mod lost_while_loading;
 mod lso;
 mod marker_ordering;
 mod named_again;

@@ -136,10 +136,10 @@ fn group_reply(broker: &mut Broker, request: RequestId, reply: GroupReply) {
 fn verify_again(broker: &mut Broker, request: RequestId) {
     match broker.clients.purgatory.take(request) {
         Some((context, Delayed::Produce(produce))) => {
-            produce::verify_again(broker, context, produce)
+            produce::verify_again(broker, context, produce);
         }
         Some((context, Delayed::AddPartitionsToTxn(add))) => {
-            add_partitions::again(broker, context, add)
+            add_partitions::again(broker, context, add);
         }
         _ => {}
     }

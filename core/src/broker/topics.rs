@@ -122,7 +122,7 @@ impl<L: Listener> Broker<L> {
         match change {
             MetaChange::PartitionCreated { id, topic } => self.create_partition(id, topic),
             MetaChange::TopicDeleted { id, name, partitions } => {
-                self.topic_deleted(id, &name, partitions)
+                self.topic_deleted(id, &name, partitions);
             }
             MetaChange::ProducerIds { first, count } => {
                 self.txn.producer_ids_allocated(first, count);

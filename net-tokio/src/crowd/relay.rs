@@ -47,7 +47,7 @@ impl Relay {
             loop {
                 match listener.accept().await {
                     Ok((near, _)) => {
-                        drop(connections.spawn(join(near, to.clone(), watched.clone())))
+                        drop(connections.spawn(join(near, to.clone(), watched.clone())));
                     }
                     Err(_) => sleep(ACCEPT_PAUSE).await,
                 }

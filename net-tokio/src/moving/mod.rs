@@ -44,6 +44,10 @@ struct Patient {
     runtime: Runtime,
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a move runs before any server does, and has its thread to itself"
+)]
 impl Patient {
     fn open(name: &str) -> Result<Self, MoveFailure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

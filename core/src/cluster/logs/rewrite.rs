@@ -67,7 +67,7 @@ impl Rewrite {
     ) -> Option<Self> {
         let (range, plan) = match plan_compaction(image, log, rules) {
             Some((count, plan)) => (0..count, Some(plan)),
-            None => (rules.to_merge(image, log)?, None),
+            None => (rules.pieces_to_merge(image, log)?, None),
         };
         let old = image.front.pieces[range].to_vec();
         let (pass, at) = match &plan {
@@ -216,11 +216,11 @@ impl Rewrite {
 fn plan_compaction(image: &Image, log: &Partition, rules: &Rules) -> Option<(usize, CleanPlan)> {
     let (front, map_bytes_max) = (&image.front, rules.map_bytes_max?);
     // Working out the producers costs more than this.
-    rules.to_compact(image, log, front.end)?;
+    rules.pieces_to_compact(image, log, front.end)?;
     // Who takes over has what is known of the front, so that is what has to fit the new pieces.
     let times = (rules.now_ms, rules.producer_id_expiration_ms);
     let then = front.known.partition(log.id(), (image.log_start, front.end), times);
-    let count = rules.to_compact(image, log, then.last_stable_offset())?;
+    let count = rules.pieces_to_compact(image, log, then.last_stable_offset())?;
     let (start, end) = (front.pieces[0].base, front.pieces[count - 1].end);
     let (remembered, fenced) = then.remembered();
     let plan = CleanPlan {

@@ -74,7 +74,12 @@ impl Rules {
     }
 
     /// How many of the first pieces are to be compacted, of those that end at `bound` or before.
-    pub(crate) fn to_compact(&self, image: &Image, log: &Partition, bound: i64) -> Option<usize> {
+    pub(crate) fn pieces_to_compact(
+        &self,
+        image: &Image,
+        log: &Partition,
+        bound: i64,
+    ) -> Option<usize> {
         let config = Some(log.config()).filter(|config| config.compacted)?;
         let pieces = &image.front.pieces;
         let (clean, rest) =
@@ -94,7 +99,7 @@ impl Rules {
 
     /// Small pieces that are to become one: each of them costs a request of every reader, and its
     /// line in every checkpoint.
-    pub(crate) fn to_merge(&self, image: &Image, log: &Partition) -> Option<Range<usize>> {
+    pub(crate) fn pieces_to_merge(&self, image: &Image, log: &Partition) -> Option<Range<usize>> {
         let (pieces, bytes_max) = (&image.front.pieces, self.piece_bytes_max(Some(log)));
         let is_clean = |end| end <= image.front.clean_end;
         pieces.iter().enumerate().find_map(|(from, first)| {

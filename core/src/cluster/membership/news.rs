@@ -23,7 +23,7 @@ impl Membership {
     pub(super) fn take_object(&mut self, now: Timestamp, object: Object) {
         match object {
             Object::Own(writer, entries) => {
-                self.take_entries(now, writer, &entry::encode(&entries), true)
+                self.take_entries(now, writer, &entry::encode(&entries), true);
             }
             Object::Others(bytes) => match object::unpack(&bytes) {
                 Ok((stamp, content)) if stamp.kind == Kind::Metadata => {

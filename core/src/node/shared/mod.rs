@@ -42,7 +42,7 @@ impl Shared {
         match input {
             Input::Cluster(input) => match *input {
                 ClusterInput::Bucket { ticket, result } => {
-                    membership.bucket_answered(now.at, ticket, result)
+                    membership.bucket_answered(now.at, ticket, result);
                 }
                 ClusterInput::Answer { id, result } if id.0 >= OF_MEMBERSHIP => {
                     membership.greeting_ended(now.at, id.0 - OF_MEMBERSHIP, result.is_ok());
@@ -164,7 +164,7 @@ impl Shared {
                 match told {
                     Told::Fell => self.gate.fall(),
                     Told::Metadata { proposal: Some(_), .. } => {
-                        self.changed = Some(self.membership.metadata_end())
+                        self.changed = Some(self.membership.metadata_end());
                     }
                     _ => {}
                 }

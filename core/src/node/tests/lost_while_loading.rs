@@ -23,7 +23,7 @@ fn run(member: &mut Bench, bucket: &mut Bucket, reads: bool) {
         for output in core::mem::take(&mut member.wanted) {
             match output {
                 ClusterOutput::Bucket { op: BucketOp::Read { .. }, .. } if !reads => {
-                    held.push(output)
+                    held.push(output);
                 }
                 ClusterOutput::Bucket { ticket, op } => {
                     let result = Ok(bucket.perform(op));

@@ -18,6 +18,9 @@ use crate::mark;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
+/// About as many objects as the metadata take in that time.
+const TURNS_PER_LEASE: u64 = 60;
+
 impl Membership {
     /// The next object of the metadata is there.
     pub(super) fn take_object(&mut self, now: Timestamp, object: Object) {
@@ -209,8 +212,10 @@ impl Membership {
             mark!(MemberSteppedAside);
             self.handover.balance_by(now);
         }
-        // Who has just come may not stay.
-        self.handover.balance_by(now.after_ms(lease_ms));
+        // Who has just come may not stay. Members take turns: nobody serves what is handed over while
+        // its entry loses races.
+        let turn = members.range(..own).count() as u64;
+        self.handover.balance_by(now.after_ms(lease_ms + turn * lease_ms / TURNS_PER_LEASE));
         self.tell_node(Told::Aside(aside));
     }
 }

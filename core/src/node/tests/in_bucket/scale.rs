@@ -61,15 +61,23 @@ fn a_death_takes_no_request_for_each_partition() {
 }
 
 #[test]
+fn members_hand_a_newcomer_its_share_without_racing_each_other() {
+    let mut crowd = at_rest(15, 240);
+    crowd.join(16);
+    crowd.asked.clear();
+    crowd.pass_ms(9_000);
+    assert_eq!((0..240).filter(|at| crowd.leader(&format!("t-{at}")) == 16).count(), 15);
+    assert!(crowd.count("create", "metadata/") < 60, "{}", crowd.count("create", "metadata/"));
+}
+
+#[test]
 #[ignore = "prints the table of docs/manual/cluster-sizes.md"]
 fn what_grows() {
     for (members, partitions) in [(10, 1_000), (10, 10_000), (100, 10_000)] {
         let mut crowd = at_rest(members, partitions);
         std::println!("{members} members, {partitions} partitions");
-        std::println!("  metadata: {} bytes", crowd.bytes("metadata/"));
         std::println!("  10 s: {:?}", cost_of(&mut crowd, |crowd| crowd.pass_ms(10_000)));
         std::println!("  10 s after a death: {:?}", cost_of(&mut crowd, let_one_die));
         std::println!("  a start: {:?}", cost_of(&mut crowd, |crowd| crowd.join(1)));
-        std::println!("  10 s after it: {:?}", cost_of(&mut crowd, |crowd| crowd.pass_ms(10_000)));
     }
 }

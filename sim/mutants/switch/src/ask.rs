@@ -25,7 +25,7 @@ pub struct Questions {
     pub replays: bool,
     /// How many mutants at once.
     pub jobs: usize,
-    /// A question that takes longer is answered: the mutant goes in circles.
+    /// A question that takes more processor time is answered: the mutant goes in circles.
     pub limit: Duration,
 }
 
@@ -186,7 +186,8 @@ impl Questions {
             if let Some(status) = child.try_wait()? {
                 break Some(status);
             }
-            if began.elapsed() > self.limit || resident_mb(&child) > MB_MAX {
+            let spent = processor_time(&child).unwrap_or_else(|| began.elapsed());
+            if spent > self.limit || resident_mb(&child) > MB_MAX {
                 child.kill()?;
                 child.wait()?;
                 break None;
@@ -202,6 +203,15 @@ impl Questions {
         let succeeded = status.is_some_and(|status| status.success());
         Ok(Said { words, errors, succeeded, hung: status.is_none() })
     }
+}
+
+/// What a process has used, where the system tells: by the clock, a busy machine would make hangs.
+fn processor_time(child: &Child) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+    // Behind the name: `utime` and `stime` are the 12th and 13th, in hundredths of a second.
+    let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2);
+    let ticks: Option<u64> = times.map(|ticks| ticks.parse::<u64>().ok()).sum();
+    Some(Duration::from_millis(ticks? * 10))
 }
 
 /// More memory than any seed or test takes, in MB.

@@ -23,7 +23,7 @@ use self::tree::Tree;
 
 const USAGE: &str = "\
 verdict-mutant-switch build LIST [--tests no]       (in the root of the workspace)
-verdict-mutant-switch ask LIST RESULTS [--from S] [--seeds N] [--jobs J] [--only TEXT] [--sample N] [--every K] [--replay no]
+verdict-mutant-switch ask LIST RESULTS [--from S] [--seeds N] [--jobs J] [--only TEXT] [--sample N] [--behind N] [--every K] [--replay no]
 verdict-mutant-switch test LIST RESULTS
 verdict-mutant-switch number LIST TEXT
 verdict-mutant-switch table RESULTS";
@@ -89,7 +89,7 @@ fn built(mutants: &[Mutant]) -> Result<Vec<(u32, &Mutant)>, String> {
 
 fn ask(list: &Path, results: &Path, options: &[&str]) -> Result<(), String> {
     let (mut seeds, mut jobs, mut only, mut every, mut replays) = (1_000, 1, None, 1, true);
-    let (mut from, mut sample) = (0, None);
+    let (mut from, mut sample, mut behind) = (0, None, 0);
     for option in options.chunks(2) {
         match option {
             ["--seeds", number] => seeds = number.parse().map_err(|_| USAGE)?,
@@ -97,6 +97,7 @@ fn ask(list: &Path, results: &Path, options: &[&str]) -> Result<(), String> {
             ["--jobs", number] => jobs = number.parse().map_err(|_| USAGE)?,
             ["--replay", "no"] => replays = false,
             ["--sample", number] => sample = Some(number.parse().map_err(|_| USAGE)?),
+            ["--behind", number] => behind = number.parse().map_err(|_| USAGE)?,
             ["--only", text] => only = Some(*text),
             ["--every", number] => every = number.parse::<u32>().map_err(|_| USAGE)?.max(1),
             _ => return Err(USAGE.to_owned()),
@@ -107,7 +108,7 @@ fn ask(list: &Path, results: &Path, options: &[&str]) -> Result<(), String> {
     let known: Vec<&str> = known.lines().filter_map(|line| line.split('\t').next()).collect();
     let mut to_ask = built(&mutants)?;
     if let Some(count) = sample {
-        sample::keep(&mut to_ask, count);
+        sample::keep(&mut to_ask, count, behind);
     }
     to_ask.retain(|(id, mutant)| {
         id.is_multiple_of(every)
@@ -115,7 +116,8 @@ fn ask(list: &Path, results: &Path, options: &[&str]) -> Result<(), String> {
             && !known.contains(&mutant.name.as_str())
     });
     println!("{} to ask about, {} known", to_ask.len(), known.len());
-    ask::Questions { from, replays, ..questions(seeds, jobs)? }.ask(&to_ask, results)
+    let limit = Duration::from_secs(12 + seeds / 25);
+    ask::Questions { from, replays, limit, ..questions(seeds, jobs)? }.ask(&to_ask, results)
 }
 
 fn number(list: &Path, text: &str) -> Result<(), String> {

@@ -26,8 +26,9 @@ fn hash(text: &str) -> u64 {
     (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16
 }
 
-/// Keeps so many of them, or a few more: each module's share is rounded up.
-pub fn keep(mutants: &mut Vec<(u32, &Mutant)>, count: usize) {
+/// Keeps so many of them, or a few more: each module's share is rounded up. None of them is in
+/// the sample of `behind`: what oracles were written for says little of the others.
+pub fn keep(mutants: &mut Vec<(u32, &Mutant)>, count: usize, behind: usize) {
     let all = mutants.len();
     let mut times: BTreeMap<String, u32> = BTreeMap::new();
     let mut modules: BTreeMap<&str, Vec<(u64, u32)>> = BTreeMap::new();
@@ -41,8 +42,8 @@ pub fn keep(mutants: &mut Vec<(u32, &Mutant)>, count: usize) {
     let mut kept = Vec::new();
     for of_module in modules.values_mut() {
         of_module.sort_unstable();
-        let share = (of_module.len() * count).div_ceil(all.max(1));
-        kept.extend(of_module.iter().take(share).map(|(_, id)| *id));
+        let share = |count: usize| (of_module.len() * count).div_ceil(all.max(1));
+        kept.extend(of_module.iter().skip(share(behind)).take(share(count)).map(|(_, id)| *id));
     }
     mutants.retain(|(id, _)| kept.contains(id));
 }
@@ -69,8 +70,12 @@ mod tests {
     }
 
     fn sample(mutants: &[Mutant], count: usize) -> Vec<u32> {
+        sample_behind(mutants, count, 0)
+    }
+
+    fn sample_behind(mutants: &[Mutant], count: usize, behind: usize) -> Vec<u32> {
         let mut all: Vec<(u32, &Mutant)> = (0..).zip(mutants).collect();
-        keep(&mut all, count);
+        keep(&mut all, count, behind);
         all.into_iter().map(|(id, _)| id).collect()
     }
 
@@ -81,6 +86,14 @@ mod tests {
         let of_group = kept.iter().filter(|id| **id < 300).count();
         assert_eq!((of_group, kept.len()), (30, 40));
         assert_eq!(sample(&mutants, 4_000).len(), 400);
+    }
+
+    #[test]
+    fn a_sample_behind_another_has_none_of_it() {
+        let mutants = mutants(0);
+        let (known, fresh) = (sample(&mutants, 40), sample_behind(&mutants, 20, 40));
+        assert_eq!(fresh.len(), 20);
+        assert!(fresh.iter().all(|id| !known.contains(id)));
     }
 
     #[test]

@@ -14,12 +14,14 @@ use crate::render::{Rendered, render};
 /// More rounds than errors of one kind hide those of another.
 const ROUNDS_MAX: u32 = 40;
 
-/// Three thousand mutants are soon compiled so, and run well enough.
-const QUICK: [&str; 4] = [
-    "profile.sim.package.verdict-core.opt-level=1",
+/// Thousands of mutants are soon compiled so, and run well enough. Who works on an oracle builds the
+/// simulator again and again, and the core once.
+const QUICK: [&str; 5] = [
+    "profile.sim.package.verdict-core.opt-level=2",
     "profile.sim.package.verdict-core.debug=false",
-    "profile.sim.package.verdict-sim.opt-level=1",
+    "profile.sim.package.verdict-sim.opt-level=2",
     "profile.sim.package.verdict-sim.debug=false",
+    "profile.sim.package.verdict-sim.incremental=true",
 ];
 
 /// A copy under way.
@@ -195,7 +197,7 @@ impl<'a> Tree<'a> {
             .args(QUICK.iter().flat_map(|setting| ["--config", setting]))
             // Its own: the workspace's would take what was built here for its own crates.
             .env("CARGO_TARGET_DIR", self.tree.with_file_name("build"))
-            .env("CARGO_INCREMENTAL", "0")
+            .env_remove("CARGO_INCREMENTAL")
             .current_dir(&self.tree)
             .stderr(std::process::Stdio::inherit())
             .output()

@@ -81,7 +81,9 @@ impl From<LogImage> for ExportedLog {
     fn from(image: LogImage) -> Self {
         let mut files = Vec::new();
         let count = image.segments.len();
-        for (at, segment) in image.segments.iter().enumerate() {
+        // The files of those that are wholly deleted may have gone since the log was described.
+        let gone = image.segments.iter().skip(1).take_while(|next| next.base <= image.log_start);
+        for (at, segment) in image.segments.iter().enumerate().skip(gone.count()) {
             files.extend(files_of(segment, at + 1 < count));
         }
         if let Some(snapshot) = image.snapshot {
@@ -129,3 +131,19 @@ fn name(kind: Kind, offset: Offset) -> String {
 
 /// The journal's files.
 pub const JOURNAL_FILES: [&str; 2] = files::JOURNAL;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segments_below_the_start_of_a_log_are_not_exported() {
+        let segments =
+            [0, 5, 9].map(|base| SegmentImage { size: 100, ..SegmentImage::empty(base) }).into();
+        let empty = LogImage::empty(PartitionId::METADATA, "t".into(), 100);
+        let log = ExportedLog::from(LogImage { segments, log_start: 5, log_end: 12, ..empty });
+        let logs = log.files.into_iter().filter(|file| file.target.ends_with(".log"));
+        let logs: Vec<_> = logs.map(|file| (file.target, file.is_closed)).collect();
+        assert_eq!(logs, [(name(Kind::Log, 5), true), (name(Kind::Log, 9), false)]);
+    }
+}

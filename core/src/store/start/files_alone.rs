@@ -43,11 +43,17 @@ impl StartLog {
         let needed = end.max(self.log.durable.log_start).max(self.start_offset());
         let continued = self.journal_begins().is_some_and(|offset| offset <= needed);
         let is_last = at + 1 == self.log.segments.len() && (position > 0 || base == end);
-        let may = !self.unsure && (continued || is_last);
+        // What the journal only refers to is nowhere else.
+        let may = !self.unsure && self.referred_end() <= needed && (continued || is_last);
         if may && !is_last {
             mark!(RecoveryHoleRefilled);
         }
         may
+    }
+
+    /// Where the last batch ends that the journal only refers to; 0 without one.
+    pub(super) fn referred_end(&self) -> Offset {
+        self.plan.references.blocks.last().map_or(0, |block| block.at.end)
     }
 
     /// Shortens a log to what was read of it.
@@ -101,8 +107,7 @@ impl StartLog {
             // It moves there when the journal's batches are in.
             self.plan.entries.push(Entry::LogStart { id: self.plan.id, offset: start });
         }
-        let referred = self.plan.references.blocks.last().map(|block| block.at.end);
-        if referred.is_some_and(|end| end > log_end) {
+        if self.referred_end() > log_end {
             self.damage.get_or_insert_with(|| String::from(REFERENCE_DAMAGED));
         }
         let end = log_end.max(self.journal_ends(log_end));

@@ -30,13 +30,15 @@ pub(crate) struct Found {
 
 impl Found {
     /// Reads what there is. `bases` are those of the segment files, ascending; the journal moves
-    /// the log's start to `start`, and its first batch of the log begins at `journal`.
+    /// the log's start to `start`, and its first batch of the log begins at `journal`. Those that it
+    /// only refers to end at `referred`.
     pub(crate) fn read(
         script: &mut Script,
         folder: &str,
         mut bases: Vec<Offset>,
         start: Offset,
         journal: Option<Offset>,
+        referred: Offset,
     ) -> Result<Self, Stop> {
         let mut read =
             |name: &str| script.read_all(&files::in_folder(folder, name), SMALL_FILE_BYTES_MAX);
@@ -54,6 +56,12 @@ impl Found {
             log_start
         });
         if let Some(journal) = journal.filter(|journal| start < begin && *journal < begin) {
+            if referred > journal.max(start) {
+                // The files are the only copy of those.
+                return Err(Stop::Damaged(alloc::format!(
+                    "{folder}: the segments below {begin} are missing"
+                )));
+            }
             // Files that were not synced are lost in any order: the first ones may be gone and
             // those behind them there. No checkpoint came since, so the journal has all of it.
             mark!(RecoveryHoleRefilled);

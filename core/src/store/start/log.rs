@@ -182,6 +182,7 @@ impl StartLog {
         };
         let end = if is_found { Offset::MAX } else { self.image_end };
         let (folder, journal) = (self.folder.as_str(), self.journal_begins());
+        let referred = self.referred_end();
         let (names, snapshots, found) = script.run(|script| {
             let mut bases = Vec::new();
             let mut snapshots = Vec::new();
@@ -203,8 +204,9 @@ impl StartLog {
                     bases.push(offset);
                 }
             }
-            let found =
-                is_found.then(|| Found::read(script, folder, bases, start, journal)).transpose()?;
+            let found = is_found
+                .then(|| Found::read(script, folder, bases, start, journal, referred))
+                .transpose()?;
             Ok((names, snapshots, found))
         })?;
         if names.contains(files::ELSEWHERE) {
@@ -301,7 +303,8 @@ impl StartLog {
         let count = self.log.segments.len();
         for (at, segment) in self.log.segments.iter_mut().enumerate() {
             segment.written = segment.size;
-            if at + 1 < count && self.sizes[at] > segment.durable {
+            // Also one that has not grown: the stretch may begin with the next.
+            if at + 1 < count && !self.stretch.is_empty() {
                 segment.index_time();
             }
         }

@@ -72,11 +72,13 @@ pub(crate) fn plan(
     for (topic_id, folder) in image.removed {
         deleted.entry(folder).or_default().insert(topic_id);
     }
+    let mut in_folders = BTreeSet::new();
     for (topic, topic_id) in found {
         let id = PartitionId { topic_id, partition: topic.partition };
         let folder = files::folder(&topic);
         if !deleted.get(&folder).is_some_and(|ids| ids.contains(&topic_id)) {
             known.insert(folder, topic_id);
+            in_folders.insert(id);
             plans.insert(id, LogPlan::empty(Origin::Files, id, topic, FOUND_SEGMENT_BYTES));
         }
     }
@@ -94,9 +96,10 @@ pub(crate) fn plan(
                 {
                     plans.remove(&PartitionId { topic_id: older, partition: id.partition });
                 }
-                plans
-                    .entry(id)
-                    .or_insert_with(|| LogPlan::empty(Origin::Journal, id, topic, segment_bytes));
+                // A folder that says it is this log's stays so, also when an older namesake's creation
+                // has just taken it out: it may have been through checkpoints that are lost.
+                let origin = if in_folders.contains(&id) { Origin::Files } else { Origin::Journal };
+                plans.entry(id).or_insert_with(|| LogPlan::empty(origin, id, topic, segment_bytes));
             }
             Entry::Delete { .. } => {
                 if let Some(plan) = plans.remove(&id) {

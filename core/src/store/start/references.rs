@@ -7,6 +7,8 @@
 //!   when the machine stopped. With `fsync` it is damage, and its log is not served.
 //! * Where a later turn deleted the log there is nothing to look at. What is only below the log's
 //!   start is there until a checkpoint has it.
+//! * Without a checkpoint the journal also has turns that one had covered. Their batches may have been
+//!   deleted or cleaned since, which is no loss.
 //! * Nothing is cut below the last batch referred to, and what lies before the first one in the
 //!   checkpoint's last segment is written there again from the journal: both give the same again
 //!   after a crash in the middle.
@@ -69,8 +71,15 @@ impl References {
         let folder = files::folder(&TopicPartition::new(at.topic.clone(), id.partition));
         let path = Kind::Log.path(&folder, at.location.segment);
         let length = u32::try_from(at.size).unwrap_or(u32::MAX);
-        let bytes = script.run(|script| script.read(&path, at.location.position, length))?;
-        let found = batch_at(bytes, &at);
+        let (found, is_outlived) = script.run(|script| {
+            let found = batch_at(script.read(&path, at.location.position, length)?, &at);
+            let may_be = found.is_none() && checkpoint.is_none();
+            Ok((found, may_be && at.end <= outlived_to(script, &folder, id, tail)?))
+        })?;
+        if is_outlived {
+            to_check.pop_front();
+            return Ok(false);
+        }
         if found.is_none() {
             if durability == Durability::Os {
                 mark!(RecoveryPlaceEndsJournal);
@@ -103,6 +112,23 @@ impl References {
         let blocks = self.found.remove(&id).unwrap_or_default();
         LogReferences { blocks, damaged: self.damaged.contains(&id) }
     }
+}
+
+/// Below which offset a log's batches need not be where they were written.
+fn outlived_to(
+    script: &mut Script,
+    folder: &str,
+    id: PartitionId,
+    tail: &[Frame],
+) -> Result<Offset, Stop> {
+    /// More than a file of one offset has.
+    const BYTES_MAX: u32 = 64;
+    let cleaned = script.read(&files::in_folder(folder, files::CLEANED_TO), 0, BYTES_MAX)?;
+    let starts = tail.iter().flat_map(|frame| &frame.entries).filter_map(|entry| match entry {
+        Entry::LogStart { id: of, offset } if *of == id => Some(*offset),
+        _ => None,
+    });
+    Ok(starts.fold(files::parse_one_offset(&cleaned).unwrap_or(0), Offset::max))
 }
 
 /// The references to logs that are still there at the tail's end, above what the checkpoint knows.

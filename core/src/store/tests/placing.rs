@@ -357,3 +357,84 @@ fn what_a_start_is_told_of_placed_batches_outlasts_their_records() {
     let told: Vec<_> = log.tail.iter().map(|batch| batch.header.base_offset).collect();
     assert_eq!(told, [0, 1, 2, 3, 4], "their producers are to be remembered");
 }
+
+#[test]
+fn a_segment_that_a_placed_batch_closed_has_its_newest_time_in_its_index_after_a_crash() {
+    let (mut world, id) = known_log(LARGE);
+    world.append(id, 1, &[7; 1500]);
+    checkpoint(&mut world);
+    world.append(id, 1, &[7; 1500]);
+    world.settle();
+    world.crash(u64::MAX);
+    world.recover();
+    assert_eq!(world.disk.file("t-0/00000000000000000000.timeindex").map(<[u8]>::len), Some(12));
+}
+
+fn checkpoint(world: &mut World) {
+    world.settle();
+    world.pass(2000);
+    world.settle();
+}
+
+/// How many batches a start finds of a log when both checkpoint files are lost.
+fn batches_without_checkpoints(mut world: World, id: PartitionId) -> usize {
+    world.settle();
+    world.lose_checkpoints();
+    world.begin_life();
+    world.recover();
+    assert!(world.faults.is_empty(), "{:?}", world.faults);
+    world.read_all(id).unwrap().len()
+}
+
+#[test]
+fn placed_batches_that_were_deleted_are_not_missed_when_the_checkpoint_is_lost() {
+    for durability in [Durability::Fsync, Durability::Os] {
+        let (mut world, id) = known_log(StoreConfig { durability, ..LARGE });
+        for _ in 0..2 {
+            world.append(id, 1, &[7; 1500]);
+            world.settle();
+        }
+        checkpoint(&mut world);
+        world.turn(alloc::vec![Change::MoveStart(id, 1)]);
+        world.settle();
+        assert_eq!(world.disk.file("t-0/00000000000000000000.log"), None);
+        world.append(id, 1, &[7; 10]);
+        assert_eq!(batches_without_checkpoints(world, id), 2, "{durability:?}");
+    }
+}
+
+#[test]
+fn a_log_that_followed_a_namesake_keeps_its_files_when_the_checkpoint_is_lost() {
+    let mut world = World::new(StoreConfig { journal_bytes: 1 << 16, ..LARGE });
+    let old = world.create(1, "t");
+    world.turn(alloc::vec![Change::Delete(old)]);
+    let id = world.create(2, "t");
+    for _ in 0..10 {
+        world.append(id, 1, &[7; 200]);
+        world.settle();
+    }
+    checkpoint(&mut world);
+    world.append(id, 1, &[7; 1000]);
+    assert_eq!(batches_without_checkpoints(world, id), 11);
+}
+
+#[test]
+fn a_start_without_a_checkpoint_never_removes_the_only_copy_of_a_placed_batch() {
+    const FIRST: &str = "t-0/00000000000000000000.log";
+    for is_gone in [false, true] {
+        let (mut world, id) = known_log(LARGE);
+        for value in [100, 1900] {
+            world.append(id, 1, &alloc::vec![7; value]);
+            world.settle();
+        }
+        world.lose_checkpoints();
+        let path = FIRST.into();
+        let harm =
+            if is_gone { FileOp::Remove { path } } else { FileOp::Truncate { path, length: 9 } };
+        world.disk.perform(&harm).unwrap();
+        world.begin_life();
+        world.settle();
+        assert!(!world.faults.is_empty());
+        assert!(world.disk.file("t-0/00000000000000000001.log").is_some(), "{is_gone}");
+    }
+}

@@ -54,6 +54,15 @@ pub fn take() -> Vec<u64> {
     })
 }
 
+/// Does something whose marks do not count: a night is to say what brokers in worlds have reached.
+pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
+    let (counts, total) = (COUNTS.with(Clone::clone), TOTAL.get());
+    let result = work();
+    COUNTS.with(|now| now.iter().zip(counts).for_each(|(now, then)| now.set(then.get())));
+    TOTAL.set(total);
+    result
+}
+
 /// The names of the marks that were hit, of counts in the order of [`Mark::ALL`].
 #[must_use]
 pub fn names_hit(counts: &[u64]) -> Vec<String> {

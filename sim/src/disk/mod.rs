@@ -14,6 +14,7 @@ mod bystander;
 mod damage;
 mod doctor;
 mod file;
+mod folder;
 mod moving;
 mod names;
 mod sync;
@@ -27,6 +28,7 @@ use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, Lan
 pub(crate) use self::aging::{AgedEpochs, age_epochs_of};
 pub(crate) use self::bystander::TOPIC as BYSTANDER;
 use self::file::Contents;
+pub(crate) use self::folder::Folder;
 pub(crate) use self::moving::Way;
 use self::names::{Inode, NameChange, Names};
 use self::sync::{AsOf, is_sync};

@@ -8,13 +8,13 @@ use verdict_core::batch;
 use verdict_core::io::FilePath;
 use verdict_core::store::export::{ExportedLog, JOURNAL_FILES, logs};
 use verdict_core::store::import::{
-    CHECKPOINT_FILES, CopiedLog, FileChange, ImportedLog, KafkaLog, LogFolder, checkpoint,
-    describe, folder_name, log_name,
+    CHECKPOINT_FILES, CopiedLog, ImportedLog, KafkaLog, LogFolder, checkpoint, describe,
+    folder_name, log_name,
 };
 use verdict_core::txn::summary::TxnSummary;
 use verdict_core::types::TRANSACTION_STATE_TOPIC;
 
-use super::SimDisk;
+use super::{Folder, SimDisk};
 
 /// How the logs come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,67 +37,19 @@ fn tell(told: &mut TxnSummary, folder: &Folder) {
     }
 }
 
-/// A partition's folder as Apache Kafka has it.
-#[derive(Clone, Debug, Default)]
-struct Folder(BTreeMap<String, Bytes>);
-
-impl LogFolder for Folder {
-    type Error = String;
-
-    fn names(&self) -> Result<Vec<String>, String> {
-        Ok(self.0.keys().cloned().collect())
-    }
-
-    fn length(&self, name: &str) -> Result<u64, String> {
-        Ok(self.file(name)?.len() as u64)
-    }
-
-    fn read(&self, name: &str, position: u64, length: u32) -> Result<Bytes, String> {
-        let file = self.file(name)?;
-        let start = (position as usize).min(file.len());
-        Ok(file.slice(start..(start + length as usize).min(file.len())))
-    }
-}
-
-impl Folder {
-    fn file(&self, name: &str) -> Result<&Bytes, String> {
-        self.0.get(name).ok_or_else(|| format!("there is no {name}"))
-    }
-
-    fn change(&mut self, change: FileChange) {
-        match change {
-            FileChange::Append(name, bytes) => {
-                let before = self.0.remove(&name).unwrap_or_default();
-                self.0.insert(name, [before, bytes].concat().into());
-            }
-            FileChange::Write(name, bytes) => {
-                self.0.insert(name, bytes);
-            }
-            FileChange::Remove(name) => {
-                self.0.remove(&name);
-            }
-        }
-    }
-
-    /// Its batches, in order.
-    fn batches(&self) -> Bytes {
-        let logs = self.0.iter().filter(|(name, _)| name.ends_with(".log"));
-        logs.map(|(_, bytes)| bytes.clone()).collect::<Vec<_>>().concat().into()
-    }
-}
-
 impl SimDisk {
+    /// The logs of a stopped node, as `verdict export` finds them.
+    pub(crate) fn logs(&self) -> Result<Vec<ExportedLog>, String> {
+        let file = |name: &str| Bytes::copy_from_slice(self.bytes(name));
+        logs(&CHECKPOINT_FILES.map(file), JOURNAL_FILES.map(file).into())
+            .map_err(|error| format!("the logs cannot be exported: {error}"))
+    }
+
     /// Another disk with the same logs, and what is told of transactional ids on the way.
     pub(crate) fn moved(&self, way: Way) -> Result<(Self, TxnSummary), String> {
-        let file = |name: &str| {
-            let found = self.as_read(&FilePath::from(name), 0, u64::MAX);
-            found.map(Bytes::copy_from_slice).unwrap_or_default()
-        };
-        let exported = logs(&CHECKPOINT_FILES.map(file), JOURNAL_FILES.map(file).into())
-            .map_err(|error| format!("the logs cannot be exported: {error}"))?;
         let mut moved = Self::default();
         let (mut all, mut told) = (Vec::new(), TxnSummary::default());
-        for log in exported {
+        for log in self.logs()? {
             let name = folder_name(&log.topic);
             let mut folder = self.exported(&name, &log)?;
             if log.topic.topic.as_str() == TRANSACTION_STATE_TOPIC {
@@ -137,8 +89,14 @@ impl SimDisk {
         Ok(Folder(files))
     }
 
-    fn put(&mut self, name: &str, folder: &Folder, log: &ImportedLog) -> Result<(), String> {
-        self.cached.folders.insert(name.into());
+    /// Puts the files of an imported log into a folder of this name.
+    pub(crate) fn put(
+        &mut self,
+        name: &str,
+        folder: &Folder,
+        log: &ImportedLog,
+    ) -> Result<(), String> {
+        self.change(super::names::NameChange::CreateFolder { folder: name.into() });
         for segment in &log.segments {
             let file = log_name(segment.base);
             let bytes = folder.read(&file, 0, segment.size as u32)?;

@@ -147,6 +147,8 @@ pub(super) struct Broker {
     stopping: Stopping,
     /// What a scenario does to the disk before the next start.
     pub(super) harms: Vec<Harm>,
+    /// An exam wants the next write to the journal to find no space.
+    pub(super) fails_next_turn: bool,
 }
 
 impl Broker {
@@ -195,6 +197,7 @@ impl Broker {
             crash_when_done: None,
             stopping: Stopping::No,
             harms: Vec::new(),
+            fails_next_turn: false,
         }
     }
 
@@ -686,6 +689,9 @@ impl Broker {
         let is_name = matches!(&op, FileOp::CreateFolder { .. } | FileOp::Rename { .. });
         if self.ready && is_name && !path.ends_with(".tmp") {
             self.may_die_between(env, Moment::Named);
+        }
+        if op.lane() == Lane::Journal && core::mem::take(&mut self.fails_next_turn) {
+            self.disk.pin(ticket, DiskFault::NoSpace);
         }
         let pinned = env.pins.disk(name, path);
         match pinned {

@@ -345,9 +345,7 @@ fn draw_newest(
     draw_small_batches(choices, properties, clients);
     draw_guest(choices, drawn, properties, clients);
     draw_later(choices, drawn.alone, properties);
-    if drawn.alone && !drawn.loses_power {
-        clients.extend(exams::draw(choices).map(Client::Examiner));
-    }
+    clients.extend(exams::draw(choices, drawn.alone && !drawn.loses_power).map(Client::Examiner));
 }
 
 /// In one world of four logs take small batches only, and many groups have offsets that go at once.

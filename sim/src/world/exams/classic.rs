@@ -1,5 +1,7 @@
 //! Classic groups: joining, syncing, heartbeats, leaving, and what an operator is shown.
 
+pub(super) mod rounds;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -265,7 +267,7 @@ fn described(
     }
 }
 
-fn describe(
+pub(super) fn describe(
     desk: &mut Desk<'_>,
     group: &str,
 ) -> Graded<k::describe_groups_response::DescribedGroup> {

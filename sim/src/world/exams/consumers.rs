@@ -1,5 +1,8 @@
 //! Consumer groups (KIP-848): who is given what, in which epoch, and what an operator is shown.
 
+pub(super) mod beats;
+pub(super) mod churn;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use kacrab_protocol::generated as k;
@@ -22,7 +25,7 @@ pub(super) type Topic = (String, KafkaUuid, i32);
 pub(super) struct Seat {
     group: String,
     member: String,
-    instance: Option<String>,
+    pub(super) instance: Option<String>,
     rack: Option<&'static str>,
     pub(super) epoch: i32,
     /// Places of the topics that it names.

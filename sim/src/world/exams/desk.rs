@@ -2,6 +2,7 @@
 
 use kacrab_protocol::generated::ListTransactionsRequestData;
 use verdict_core::io::ConnId;
+use verdict_core::node::Figures;
 use verdict_core::txn::summary::TxnSummary;
 use verdict_core::wire::{Request, Response};
 
@@ -9,7 +10,7 @@ use super::{Graded, SETTINGS, Wrong};
 use crate::choices::{Choices, Label};
 use crate::clients::{Client, find_coordinator};
 use crate::disk::Way;
-use crate::history::ClientId;
+use crate::history::{ClientId, Event};
 use crate::world::World;
 use crate::world::queue::Happening;
 
@@ -161,7 +162,41 @@ impl<'w> Desk<'w> {
         }
     }
 
-    fn move_house(&mut self) -> Graded {
+    /// The broker is stopped, and its files are looked at, unless somebody has damaged them.
+    pub(super) fn close(&mut self) -> Graded {
+        let mut events = self.world.env.history.entries.iter().map(|entry| &entry.event);
+        if events.any(|event| matches!(event, Event::Damaged { .. })) {
+            return Ok(());
+        }
+        let figures = self.figures();
+        self.stop()?;
+        let disk = &self.world.brokers[0].disk;
+        super::files::inspect(disk)?;
+        super::operator::reads_of_groups(self, disk, figures)
+    }
+
+    /// What an operator is shown now.
+    pub(super) fn figures(&self) -> Figures {
+        self.world.brokers[0].node.as_ref().map(|node| node.view().figures()).unwrap_or_default()
+    }
+
+    /// Does something for whose first write, one time in three, the disk has no room.
+    pub(super) fn may_fail_a_write<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        self.world.brokers[0].fails_next_turn = self.pick(3) == 2;
+        let result = work(self);
+        self.world.brokers[0].fails_next_turn = false;
+        result
+    }
+
+    /// The broker is stopped, and comes back with all producer epochs near their end.
+    pub(super) fn age_epochs(&mut self) -> Graded {
+        self.stop()?;
+        let World { env, brokers, .. } = &mut *self.world;
+        brokers[0].disk.age_epochs(&mut env.choices);
+        self.reopen(10)
+    }
+
+    fn stop(&mut self) -> Graded {
         self.idle.clear();
         let World { env, brokers, .. } = &mut *self.world;
         brokers[0].stop(env);
@@ -169,6 +204,12 @@ impl<'w> Desk<'w> {
         while self.world.brokers[0].node.is_some() {
             self.step(until_us, "the broker does not stop")?;
         }
+        Ok(())
+    }
+
+    fn move_house(&mut self) -> Graded {
+        self.stop()?;
+        let until_us = self.world.env.now_us + PATIENCE_US;
         let way = [Way::Clean, Way::Torn, Way::Fetched][self.pick(3) as usize];
         self.world.env.say(self.client, || format!("moves the logs: {way:?}"));
         let (moved, told) = self.world.brokers[0].disk.moved(way).map_err(Wrong)?;
@@ -258,12 +299,11 @@ impl<'w> Desk<'w> {
 
     /// Asks, and wants this code.
     pub(super) fn code(&mut self, version: i16, request: Request, right: i16) -> Graded {
-        let about = format!("{request:?}");
-        let response = self.ask(version, request)?;
+        let response = self.ask(version, request.clone())?;
         if code_of(&response) == right {
             return Ok(());
         }
-        Err(Wrong(brief(&format!("{right} is the code, not {response:?}, for {about}"))))
+        Err(Wrong(brief(&format!("{right} is the code, not {response:?}, for {request:?}"))))
     }
 }
 

@@ -1,5 +1,7 @@
 //! A classic group of consumers that a member with the new protocol joins, and leaves again.
 
+pub(super) mod statics;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;

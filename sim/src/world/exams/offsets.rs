@@ -16,10 +16,10 @@ use super::{Desk, Graded, HOUR_MS, Wrong};
 
 /// An offset with what was said of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Kept {
+pub(super) struct Kept {
     topic: String,
     partition: i32,
-    offset: i64,
+    pub(super) offset: i64,
     leader_epoch: i32,
     metadata: String,
 }
@@ -62,7 +62,11 @@ fn as_member(
 }
 
 /// All offsets of a group, in order; or the code of one that cannot be told yet.
-fn all_of(desk: &mut Desk<'_>, group: &str, stable: bool) -> Graded<Result<Vec<Kept>, i16>> {
+pub(super) fn all_of(
+    desk: &mut Desk<'_>,
+    group: &str,
+    stable: bool,
+) -> Graded<Result<Vec<Kept>, i16>> {
     asked_by(desk, (group, None, -1), stable)
 }
 
@@ -130,6 +134,7 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     desk.may_reopen()?;
     has(desk, &group, &[&a0, &a1, &most, &b0])?;
     has(desk, &other, &[])?;
+    super::operator::sees_what_clients_do(desk)?;
     let as_listed = Some((String::new(), "Empty".to_owned(), "classic".to_owned()));
     same("a list", listed(desk, &group, "", "")?, as_listed)?;
     let a0 = staged(desk, &group, a0, &[&a1, &most, &b0])?;
@@ -151,7 +156,7 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
 }
 
 /// Deletes an offset.
-fn deletion(group: &str, topic: &str, partition: i32) -> Request {
+pub(super) fn deletion(group: &str, topic: &str, partition: i32) -> Request {
     let partition = k::offset_delete_request::OffsetDeleteRequestPartition {
         partition_index: partition,
         ..Default::default()

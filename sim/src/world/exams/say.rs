@@ -54,7 +54,16 @@ pub(super) fn produce(
     at_ms: i64,
     (apps, pad): (&[u64], usize),
 ) -> Request {
-    let records = screened(padded(writer, at_ms, apps, pad), 11);
+    produce_bytes(id, (topic, partition), padded(writer, at_ms, apps, pad))
+}
+
+/// This batch.
+pub(super) fn produce_bytes(
+    id: Option<&str>,
+    (topic, partition): (&str, i32),
+    batch: bytes::Bytes,
+) -> Request {
+    let records = screened(batch, 11);
     Request::Produce(ProduceRequest {
         transactional_id: id.map(text),
         acks: -1,

@@ -12,11 +12,17 @@ use super::{Desk, Graded, Wrong};
 use crate::clients::records::{Writer, padded};
 
 /// Kafka's numbers of what settings are of.
-const TOPIC: i8 = 2;
-const GROUP: i8 = 32;
+pub(super) const TOPIC: i8 = 2;
+pub(super) const GROUP: i8 = 32;
 
 /// Sets it, or with `None` takes it back.
-fn change(desk: &mut Desk<'_>, kind: i8, of: &str, name: &str, value: Option<&str>) -> Graded<i16> {
+pub(super) fn change(
+    desk: &mut Desk<'_>,
+    kind: i8,
+    of: &str,
+    name: &str,
+    value: Option<&str>,
+) -> Graded<i16> {
     let config = k::incremental_alter_configs_request::AlterableConfig {
         name: text(name),
         config_operation: i8::from(value.is_none()),

@@ -1,5 +1,7 @@
 //! Transactions, as an operator sees them and as readers do, step by step.
 
+pub(super) mod epochs;
+
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
@@ -191,6 +193,7 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
         owner.is(desk, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
         logs.iter_mut().try_for_each(|log| log.is_written(desk, &owner, round))?;
         is_found(desk, &owner)?;
+        super::operator::sees_what_clients_do(desk)?;
         desk.may_move()?;
         owner.is(desk, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
         owner.end(desk, end)?;

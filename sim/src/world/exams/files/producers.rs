@@ -1,0 +1,87 @@
+//! What a log's batches say of its producers, in the formats of Apache Kafka's files.
+
+use std::collections::BTreeMap;
+
+use bytes::BufMut;
+
+use super::Batch;
+
+/// Bytes of a producer in a `.snapshot`, and of a transaction in a `.txnindex`.
+const PRODUCER_BYTES: usize = 46;
+pub(crate) const ABORTED_BYTES: usize = 34;
+
+#[derive(Clone, Copy, Debug)]
+struct Producer {
+    epoch: i16,
+    /// Last sequence, last offset and offset delta of its last batch in this epoch.
+    last: (i32, i64, i32),
+    at_ms: i64,
+    coordinator_epoch: i32,
+    open_since: Option<i64>,
+}
+
+const NEW: Producer =
+    Producer { epoch: -1, last: (-1, -1, 0), at_ms: -1, coordinator_epoch: -1, open_since: None };
+
+/// The producers of a log of which all batches are known.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Producers(BTreeMap<i64, Producer>);
+
+/// Whether a marker aborts, and its coordinator's epoch.
+fn marker(batch: &Batch) -> Option<(bool, i32)> {
+    // From the end: no headers, a value of six bytes, its length, and the key's type.
+    let &[kind, _, _, _, a, b, c, d, _] = batch.bytes.last_chunk()?;
+    let is_one = batch.header.is_control() && batch.header.record_count > 0;
+    is_one.then(|| (kind == 0, i32::from_be_bytes([a, b, c, d])))
+}
+
+impl Producers {
+    /// Takes the next batch; what `.txnindex` gets by it.
+    pub(crate) fn add(&mut self, batch: &Batch) -> Option<Vec<u8>> {
+        let header = Some(&batch.header).filter(|header| header.has_producer())?;
+        let producer = self.0.entry(header.producer_id).or_insert(NEW);
+        if core::mem::replace(&mut producer.epoch, header.producer_epoch) != header.producer_epoch {
+            producer.last = NEW.last;
+        }
+        producer.at_ms = header.max_timestamp;
+        let Some((aborts, coordinator_epoch)) = marker(batch) else {
+            producer.last = (header.last_sequence(), batch.end() - 1, header.last_offset_delta);
+            if header.is_transactional() && header.record_count > 0 {
+                producer.open_since.get_or_insert(batch.base());
+            }
+            return None;
+        };
+        producer.coordinator_epoch = coordinator_epoch;
+        let first = producer.open_since.take().filter(|_| aborts)?;
+        let stable = self.0.values().filter_map(|other| other.open_since).min();
+        let mut entry = vec![0, 0];
+        for number in [header.producer_id, first, batch.base(), stable.unwrap_or(batch.end())] {
+            entry.put_i64(number);
+        }
+        Some(entry)
+    }
+
+    /// A `.snapshot` of them.
+    pub(crate) fn snapshot(&self) -> Vec<u8> {
+        let mut body = (self.0.len() as i32).to_be_bytes().to_vec();
+        for (id, producer) in &self.0 {
+            body.put_i64(*id);
+            body.put_i16(producer.epoch);
+            body.put_i32(producer.last.0);
+            body.put_i64(producer.last.1);
+            body.put_i32(producer.last.2);
+            body.put_i64(producer.at_ms);
+            body.put_i32(producer.coordinator_epoch);
+            body.put_i64(producer.open_since.unwrap_or(-1));
+        }
+        [&[0, 1], &crc32c::crc32c(&body).to_be_bytes()[..], &body].concat()
+    }
+}
+
+/// The producers that Apache Kafka reads in a `.snapshot`; `None` when it cannot.
+pub(crate) fn in_snapshot(bytes: &[u8]) -> Option<&[[u8; PRODUCER_BYTES]]> {
+    let (crc, body) = bytes.strip_prefix(&[0, 1])?.split_first_chunk()?;
+    let (count, entries) = body.split_first_chunk()?;
+    let entries = entries.as_chunks().0.get(..u32::from_be_bytes(*count) as usize)?;
+    (crc32c::crc32c(body) == u32::from_be_bytes(*crc)).then_some(entries)
+}

@@ -1,0 +1,145 @@
+//! A log's segments as its folder has them, and the indexes that Apache Kafka would write of them.
+
+use bytes::Bytes;
+use verdict_core::batch::BatchHeader;
+
+use crate::disk::Folder;
+use crate::world::exams::desk::{holds, same};
+use crate::world::exams::{Graded, Wrong};
+
+/// A batch in a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Batch {
+    pub(crate) header: BatchHeader,
+    pub(crate) bytes: Bytes,
+}
+
+impl Batch {
+    /// All that these bytes are; `None` when they are anything else.
+    pub(crate) fn all(mut bytes: Bytes) -> Option<Vec<Self>> {
+        let mut all = Vec::new();
+        while !bytes.is_empty() {
+            let header = BatchHeader::decode(&bytes).filter(|header| header.batch_length > 0)?;
+            let covered = bytes.get(21..header.size())?;
+            if crc32c::crc32c(covered) != header.crc {
+                return None;
+            }
+            all.push(Self { header, bytes: bytes.split_to(header.size()) });
+        }
+        Some(all)
+    }
+
+    pub(crate) const fn base(&self) -> i64 {
+        self.header.base_offset
+    }
+
+    /// The offset behind its last record.
+    pub(crate) fn end(&self) -> i64 {
+        self.header.last_offset() + 1
+    }
+
+    pub(crate) const fn size(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+}
+
+/// A segment.
+#[derive(Clone, Debug)]
+pub(crate) struct Segment {
+    pub(crate) base: i64,
+    pub(crate) batches: Vec<Batch>,
+}
+
+/// The name of a file that is called after an offset.
+pub(crate) fn name(offset: i64, kind: &str) -> String {
+    format!("{offset:020}.{kind}")
+}
+
+/// The offset and the kind in such a name.
+pub(crate) fn parts(name: &str) -> Option<(i64, &str)> {
+    let (offset, kind) = name.split_once('.')?;
+    Some((offset.parse().ok()?, kind))
+}
+
+impl Segment {
+    /// All of a folder, in order. They have to be whole batches whose offsets rise.
+    pub(crate) fn all(folder: &Folder) -> Graded<Vec<Self>> {
+        let (mut all, mut end) = (Vec::new(), 0);
+        for (name, bytes) in &folder.0 {
+            let Some((base, "log")) = parts(name) else { continue };
+            let batches = Batch::all(bytes.clone());
+            let batches = batches.ok_or_else(|| Wrong(format!("{name} is not whole batches")))?;
+            let spans = batches.iter().map(|batch| (batch.base(), batch.end()));
+            for (from, to) in [(base, base)].into_iter().chain(spans) {
+                if from < core::mem::replace(&mut end, to) {
+                    return Err(Wrong(format!("offsets go back to {from} in {name}")));
+                }
+            }
+            all.push(Self { base, batches });
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn size(&self) -> u64 {
+        self.batches.iter().map(Batch::size).sum()
+    }
+
+    pub(crate) fn bytes(&self) -> Bytes {
+        self.batches.iter().map(|batch| &batch.bytes[..]).collect::<Vec<_>>().concat().into()
+    }
+
+    /// The largest timestamp, and the last offset of the first batch that has it.
+    pub(crate) fn newest(&self) -> Option<(i64, i64)> {
+        let newest = self.batches.iter().rev().max_by_key(|batch| batch.header.max_timestamp)?;
+        Some((newest.header.max_timestamp, newest.end() - 1)).filter(|(ms, _)| *ms >= 0)
+    }
+
+    /// `.index` and `.timeindex` (`LogSegment.append`, `onBecomeInactiveSegment`).
+    pub(crate) fn indexes(&self, interval: u32, is_closed: bool) -> [Vec<u8>; 2] {
+        let relative = |offset: i64| ((offset - self.base) as i32).to_be_bytes();
+        let (mut offsets, mut times) = (Vec::new(), Vec::new());
+        let (mut position, mut indexed, mut newest, mut noted_ms) = (0, 0, (-1, -1), -1);
+        for (at, batch) in self.batches.iter().enumerate() {
+            if batch.header.max_timestamp > newest.0 {
+                newest = (batch.header.max_timestamp, batch.end() - 1);
+            }
+            let is_due = position - indexed > interval;
+            if is_due {
+                offsets.extend(relative(batch.end() - 1));
+                offsets.extend(position.to_be_bytes());
+                indexed = position;
+            }
+            if (is_due || (is_closed && at + 1 == self.batches.len())) && newest.0 > noted_ms {
+                times.extend(newest.0.to_be_bytes());
+                times.extend(relative(newest.1));
+                noted_ms = newest.0;
+            }
+            position += batch.size() as u32;
+        }
+        [offsets, times]
+    }
+
+    /// Its indexes are those. One that was closed and went on has a true entry more in its time index.
+    pub(crate) fn is_indexed(&self, folder: &Folder, interval: u32, is_last: bool) -> Graded {
+        let [offsets, times] = self.indexes(interval, !is_last);
+        let file = name(self.base, "index");
+        same(&file, folder.bytes(&file), &offsets)?;
+        let is_true = |entry: &[u8]| {
+            self.batches.iter().any(|batch| {
+                let relative = (batch.end() - 1 - self.base) as i32;
+                entry
+                    == [&batch.header.max_timestamp.to_be_bytes()[..], &relative.to_be_bytes()]
+                        .concat()
+            })
+        };
+        let file = name(self.base, "timeindex");
+        let there = folder.bytes(&file).chunks(12);
+        holds(
+            "the times of an index rise",
+            there.clone().is_sorted_by(|a, b| a.get(..8) < b.get(..8)),
+        )?;
+        let there =
+            there.filter(|entry| times.chunks(12).any(|due| due == *entry) || !is_true(entry));
+        same(&file, &there.collect::<Vec<_>>().concat(), &times)
+    }
+}

@@ -1,0 +1,151 @@
+//! Reads: what comes is what was appended, and as much of it as was asked for.
+
+use bytes::Bytes;
+use verdict_core::store::{Batches, ReadOutcome, StorageError, Wanted};
+use verdict_core::types::PartitionId;
+
+use super::bench::Bench;
+use super::book::Log;
+use super::work::UNIT;
+use crate::world::exams::desk::{holds, same};
+use crate::world::exams::files::{Batch, Segment};
+use crate::world::exams::{Graded, Wrong};
+
+impl Bench<'_> {
+    /// Reads, and waits for it.
+    pub(super) fn read(
+        &mut self,
+        id: PartitionId,
+        wanted: Wanted,
+    ) -> Graded<Result<Batches, StorageError>> {
+        self.say(|| format!("reads {wanted:?}"));
+        match self.store.read(id, wanted) {
+            ReadOutcome::Ready(found) => Ok(Ok(found)),
+            ReadOutcome::Error(error) => Ok(Err(error)),
+            ReadOutcome::Pending(read) => {
+                self.until(|life| life.reads.contains_key(&read))?;
+                self.life.reads.remove(&read).ok_or_else(|| Wrong("a read does not end".to_owned()))
+            }
+        }
+    }
+
+    /// The batches of an answer, with those that it left in their file.
+    pub(super) fn batches(&self, id: PartitionId, found: &Batches) -> Graded<Vec<Batch>> {
+        let mut bytes = Vec::new();
+        if let Some(run) = found.unread.and_then(|place| self.store.file_run(id, place)) {
+            holds("little is not left in a file", run.length >= self.config.unread_bytes_min)?;
+            bytes.extend(self.disk.as_read(&run.path, run.position, run.length).unwrap_or(&[]));
+        }
+        found.parts.iter().for_each(|part| bytes.extend_from_slice(part));
+        same("the bytes of an answer", found.bytes(), bytes.len())?;
+        let batches = Batch::all(Bytes::from(bytes));
+        let batches = batches.ok_or_else(|| Wrong("an answer is not whole batches".to_owned()))?;
+        same("the end of an answer", found.end, batches.last().map_or(0, Batch::end))?;
+        Ok(batches)
+    }
+
+    /// These are the log's batches from an offset on, but for what a cleaning may have taken.
+    pub(super) fn follow<'b>(
+        &self,
+        (id, log): (PartitionId, &Log),
+        offset: i64,
+        told: impl IntoIterator<Item = &'b Batch>,
+    ) -> Graded {
+        let cleaned = self.cleaned.get(&id).copied().unwrap_or_default();
+        let mut right = log.from(offset);
+        for told in told {
+            let next = right.find(|next| *next == told || !log.supersedes(next, cleaned.maybe));
+            same("the next batch", Some(&told.header), next.map(|next| &next.header))?;
+            holds("what is superseded is cleaned away", !log.supersedes(told, cleaned.surely))?;
+        }
+        Ok(())
+    }
+
+    fn any_wanted(&mut self, log: &Log) -> Wanted {
+        let offset = log.start + i64::from(self.pick((log.end() - log.start) as u32 + 1));
+        Wanted {
+            offset,
+            bound: if self.pick(3) == 2 { offset + i64::from(self.pick(8)) } else { log.end() },
+            max_bytes: UNIT * [50, 0, 1, 2, 3, 4][self.pick(6) as usize],
+            at_least_one: self.pick(2) == 0,
+            may_be_unread: self.pick(2) == 1,
+        }
+    }
+
+    /// Reads something while anything may be under way.
+    pub(super) fn read_any(&mut self) -> Graded {
+        let Some((id, _)) = self.any_log() else { return Ok(()) };
+        let Some(log) = self.book.persisted.get(&id).cloned() else { return Ok(()) };
+        let wanted = Wanted { bound: log.end(), at_least_one: true, ..self.any_wanted(&log) };
+        let told = self.read(id, wanted)?;
+        let now = self.book.persisted.get(&id);
+        let Some(now) = now.filter(|now| now.start <= wanted.offset) else { return Ok(()) };
+        let found = told.map_err(|error| Wrong(format!("{wanted:?} is not read: {error}")))?;
+        let told = self.batches(id, &found)?;
+        same("whether there is something", told.is_empty(), wanted.offset == log.end())?;
+        self.follow((id, now), wanted.offset, &told)
+    }
+
+    /// What was checked once is sent from its file, unread, where the places of all batches are kept.
+    pub(super) fn read_twice(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
+        let least = self.config.unread_bytes_min;
+        let Some(segment) = self.one_of(all).filter(|it| it.base >= log.start) else {
+            return Ok(());
+        };
+        if log.is_compacted() || least > 1 {
+            return Ok(());
+        }
+        let wanted = Wanted::all(segment.base, log.end(), 100 * UNIT);
+        holds("a segment is read", self.read(id, wanted)?.is_ok())?;
+        let end = segment.batches.last().map(Batch::end);
+        segment.batches.iter().try_for_each(|batch| {
+            let wanted = Wanted { offset: batch.base(), may_be_unread: true, ..wanted };
+            let told = match self.store.read(id, wanted) {
+                ReadOutcome::Ready(found) => found.unread.map(|_| found.end),
+                _ => None,
+            };
+            same("how far it is left in its file at once", told, end)
+        })
+    }
+
+    /// Reads something of a log at rest, whose files say what the answer is.
+    pub(super) fn read_exactly(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
+        let wanted = self.any_wanted(log);
+        let is_wanted = |batch: &&Batch| batch.end() > wanted.offset;
+        let segment = all.iter().find(|segment| segment.batches.iter().any(|it| is_wanted(&it)));
+        let there = || {
+            let batches = segment.into_iter().flat_map(|segment| &segment.batches);
+            batches.filter(is_wanted).take_while(|batch| batch.end() <= wanted.bound)
+        };
+        let first = there().next().map_or(0, Batch::size);
+        let most = u64::from(wanted.max_bytes).max(if wanted.at_least_one { first } else { 0 });
+        let mut bytes = 0;
+        let fits = |batch: &&Batch| {
+            bytes += batch.size();
+            bytes <= most
+        };
+        let mut right: Vec<i64> = there().take_while(fits).map(Batch::base).collect();
+        let peeked = self.store.peek(id, wanted.offset, wanted.bound, wanted.max_bytes);
+        if let Some(peeked) = peeked {
+            let all: u64 = there().map(Batch::size).sum();
+            same("what a read would bring", peeked as u64, all.min(most.max(first)))?;
+        }
+        let reads = self.life.thrift.reads;
+        let found = self.read(id, wanted)?.map_err(|error| Wrong(format!("a read: {error}")))?;
+        holds(
+            "no file is read for nothing",
+            most > 0 || first == 0 || reads == self.life.thrift.reads,
+        )?;
+        let told = self.batches(id, &found)?;
+        if found.unread.is_some() {
+            holds("who looks into batches gets them", wanted.may_be_unread)?;
+            // It may end early, where the next one can begin unread.
+            right.truncate(told.len());
+        } else if wanted.may_be_unread && !log.is_compacted() {
+            let is_little = (found.bytes() as u64) < self.config.unread_bytes_min;
+            holds("much is left in its file", is_little)?;
+        }
+        same("what is read", (wanted, told.iter().map(Batch::base).collect()), (wanted, right))?;
+        self.follow((id, log), wanted.offset, &told)
+    }
+}

@@ -116,9 +116,10 @@ pub(super) fn without_checkpoints(env: &mut Env) -> Graded {
         } else if !bench.restart_without_checkpoint()? {
             return Ok(());
         }
+        // Files that are not the log's any more go at a start that has a checkpoint.
+        bench.restart(false)?;
+        bench.disk.write_back();
     }
-    // Indexes whose segments were lost go at a start that has a checkpoint.
-    bench.restart(false)?;
     bench.inspect()
 }
 

@@ -137,6 +137,10 @@ impl Bench<'_> {
             most > 0 || first == 0 || reads == self.life.thrift.reads,
         )?;
         let told = self.batches(id, &found)?;
+        // Memory has one index entry in 16, and a file is read no further ahead than those lie apart.
+        if segment.is_some_and(|it| it.size() > 16 * u64::from(self.config.index_interval_bytes)) {
+            right.truncate(told.len().max(1));
+        }
         if found.unread.is_some() {
             holds("who looks into batches gets them", wanted.may_be_unread)?;
             // It may end early, where the next one can begin unread.

@@ -5,7 +5,9 @@
 //! letter, and is written down here, beside the question. What there is of faults is what a broker
 //! has to live with on any day: it dies between two questions, days pass until it is back, and it
 //! comes back with other settings. Its logs, coordinators and checkpoints are those that the world
-//! has left behind.
+//! has left behind. In the end it is stopped, and its [`files`] are read.
+//!
+//! Other exams need no broker: those of the [`storage`] alone, and of [`imports`].
 
 mod classic;
 mod consumers;

@@ -117,7 +117,8 @@ pub(super) fn without_checkpoints(env: &mut Env) -> Graded {
             return Ok(());
         }
         // Files that are not the log's any more go at a start that has a checkpoint.
-        bench.restart(false)?;
+        bench.die(false);
+        bench.come_back()?;
         bench.disk.write_back();
     }
     bench.inspect()

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use verdict_core::store::import::CHECKPOINT_FILES;
 use verdict_core::store::{Durability, RecoveredLog, StorageError, Wanted};
+use verdict_core::types::{PartitionId, TopicId, TopicPartition};
 
 use super::bench::Bench;
-use super::book::{Book, Log};
+use super::book::{Book, COMPACTED, Log};
 use crate::world::exams::desk::{holds, same};
 use crate::world::exams::files::{self, Segment};
 use crate::world::exams::{Graded, Wrong};
@@ -78,7 +79,23 @@ impl Bench<'_> {
             }
             _ => {}
         }
-        self.come_back()
+        self.come_back()?;
+        self.make_room()
+    }
+
+    /// Where power took the creation of a log its folder is nobody's, and moves aside whole.
+    fn make_room(&mut self) -> Graded {
+        self.made += 1;
+        let id = PartitionId { topic_id: TopicId(self.made.into()), partition: 0 };
+        let topic = TopicPartition::new(COMPACTED, 0);
+        if self.store.make_room(id, &topic) {
+            return Ok(());
+        }
+        let before = self.disk.folder(&topic.to_string());
+        self.settle()?;
+        holds("there is room for a log", self.store.make_room(id, &topic))?;
+        let mut aside = self.disk.folders().filter(|name| name.ends_with("-stray"));
+        holds("what was in its place is kept", aside.any(|name| self.disk.folder(name) == before))
     }
 
     /// A file is lost, cut, made longer, or has a bit turned.
@@ -117,7 +134,9 @@ impl Bench<'_> {
         let loses_power = self.config.durability == Durability::Fsync && self.pick(3) > 0;
         // Nor does anything else tell the files of a cleaning from those that they replace, or fill a
         // hole in front of such a batch.
-        let may_have_holes = loses_power || !self.cleaned.is_empty();
+        let may_have_holes = loses_power
+            || !self.cleaned.is_empty()
+            || self.book.persisted.values().any(|log| log.start > 0);
         let may_refuse =
             self.store.is_cleaning() || (self.config.place_bytes_min < u64::MAX && may_have_holes);
         self.die(loses_power);

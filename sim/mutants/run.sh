@@ -11,7 +11,8 @@
 # for each. A line "# Worlds: OPTIONS" in a patch says of which worlds (--os). Ends with 1 when a
 # mutant survives one of its starts, or a patch does not apply or build. --binary builds nothing:
 # FILE is a simulator that has all mutants behind the environment variable MUTANT. A line
-# "# Test: NAME" says that no world has what it takes, and that this test of the core has to fail.
+# "# Test: NAME" says that no world has what it takes, and that this test of the core has to fail;
+# "# Scenario: NAME" that drawn worlds seldom have, and that this scenario has to.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -117,6 +118,14 @@ for patch in "${patches[@]}"; do
   else
     sim=$CARGO_TARGET_DIR/sim/verdict-sim
     why=$(build "$patch" 2>"$log") || { echo "$row | $why, see $log | | | |"; failed=1; continue; }
+  fi
+  scenario=$(sed -n 's/^# Scenario: //p' "$patch")
+  if [ -n "$scenario" ]; then
+    code=0
+    "$sim" replay "$root/scenarios/$scenario.toml" >"$log" 2>&1 || code=$?
+    ((code >= 127)) || { failed=1; row+=" (SURVIVED, see $log)"; }
+    echo "$row | | | a scenario | |"
+    continue
   fi
   counts='' oracles='' steps='' survived=0
   for ((start = 0; start < repeat; start++)); do

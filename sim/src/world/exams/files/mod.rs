@@ -74,10 +74,12 @@ pub(super) fn inspect(disk: &SimDisk) -> Graded {
                 kind == "snapshot" || (counts(base) && !kind.ends_with(".cleaned"))
             })
         });
-        // So it cuts off what a failed turn has left behind the end.
-        for file in log.files.iter().filter(|file| file.source.ends_with(".log")) {
+        // It also cuts files to what the checkpoint says, and no export takes more of them.
+        for file in &log.files {
             folder.0.entry(file.source.clone()).or_default().truncate(file.size as usize);
         }
+        let is_named = |name: &String| log.files.iter().any(|file| file.source == *name);
+        folder.0.retain(|name, _| !name.ends_with(".txnindex") || is_named(name));
         inspect_log(&folder, &log)
             .map_err(|Wrong(what)| Wrong(format!("the files of {name}: {what}")))?;
     }

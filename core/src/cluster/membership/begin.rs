@@ -191,7 +191,10 @@ impl Membership {
         self.watches.clear();
         self.rewriting = Default::default();
         self.handover = Default::default();
-        if !self.phase.is_leaving() {
+        if self.phase.is_leaving() {
+            // Its own seal is not tried again: the life is over either way.
+            self.phase = Phase::Leaving(None);
+        } else {
             self.is_replaced = self.state.members().contains_key(&self.config.member.id)
                 && !self.state.lives(life);
             self.phase = Phase::Reading;

@@ -205,3 +205,18 @@ fn a_start_reads_few_objects_however_many_changes_there_were() {
         assert!(crowd.count("get", "metadata/") < reads_max, "{}", crowd.count("get", "metadata/"));
     }
 }
+
+#[test]
+fn a_member_that_is_sealed_while_it_stops_keeps_no_timer_for_its_own_seal() {
+    let mut crowd = Crowd::start(&[1, 2]);
+    crowd.pass_ms(100);
+    crowd.member(1).input(crate::io::Input::Stop);
+    let Some(ClusterOutput::Bucket { ticket, .. }) = crowd.member(1).wanted.pop() else {
+        panic!("it seals itself");
+    };
+    crowd.pass_ms(NOTICED_MS + 2_000);
+    crowd.tell(1, ClusterInput::Bucket { ticket, result: Err(crate::cluster::BucketSilent) });
+    let before = crowd.now.at.after_ms(15);
+    crowd.pass_ms(20);
+    assert!(crowd.member(1).node.next_timeout().is_none_or(|at| at > before));
+}

@@ -124,6 +124,8 @@ pub(super) fn tidy_up(config: &BrokerConfig, bucket: Bucket, wall_ms: i64) {
         }
     }
     shadow.handle(Input::Stop);
+    // A turn may still wait for its object.
+    shadow.rest(1_000 * lease_ms);
     ledger::is_tidy(&shadow.bucket.memory);
 }
 

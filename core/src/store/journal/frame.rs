@@ -334,7 +334,8 @@ impl Scan {
         }
         let mut body = self.bytes.split_to(size);
         body.advance(HEADER_BYTES as usize);
-        let mut entries = Vec::new();
+        // Most turns have one, and a start keeps all turns in memory.
+        let mut entries = Vec::with_capacity(1);
         while !body.is_empty() {
             let Some(entry) = Entry::decode(&mut body) else { return Scanned::End };
             entries.push(entry);

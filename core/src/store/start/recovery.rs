@@ -167,8 +167,13 @@ impl Recovery {
         let bytes = part.len() as u64;
         self.scanned += bytes;
         self.scan.push(part);
+        let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
         loop {
             match self.scan.next() {
+                // Its batches would keep all that was read in memory.
+                Scanned::Frame(Frame { stamp, .. }) if stamp.sequence <= covered => {
+                    self.frames[file].push(Frame { stamp, entries: Vec::new() });
+                }
                 Scanned::Frame(frame) => self.frames[file].push(frame),
                 Scanned::More if bytes == u64::from(chunk) => return Ok(()),
                 Scanned::More | Scanned::End => break,

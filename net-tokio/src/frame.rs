@@ -1,7 +1,8 @@
 //! Kafka's framing: a 4-byte length, then that many bytes.
 //!
-//! Owns a connection's input buffer. Nothing is allocated for a claimed length: the buffer grows
-//! with the bytes that arrive. Every method may be dropped half way and called again.
+//! Owns a connection's input buffer. A claimed length gets no more room than twice the frame before it:
+//! beyond that the buffer grows with the bytes that arrive. Every method may be dropped half way and
+//! called again.
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -14,6 +15,8 @@ const READ_STEP: usize = 8 * 1024;
 const READ_ROOM_MIN: usize = 1024;
 /// Space made before a read inside a large frame at most; it doubles with what has arrived.
 const LARGE_READ_STEP: usize = 256 * 1024;
+/// The longest frame for which space is made before its bytes have come.
+const BELIEVED_BYTES_MAX: usize = 2 << 20;
 /// How much of later requests is taken in while one is being answered.
 pub(crate) const READ_AHEAD_BYTES: usize = 64 * 1024;
 
@@ -35,11 +38,13 @@ pub(crate) enum FrameError {
 pub(crate) struct FrameReader {
     buffer: BytesMut,
     max_bytes: usize,
+    /// The length of the frame before.
+    last_bytes: usize,
 }
 
 impl FrameReader {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        Self { buffer: BytesMut::new(), max_bytes }
+        Self { buffer: BytesMut::new(), max_bytes, last_bytes: 0 }
     }
 
     /// Changes how long the frames to come may be.
@@ -83,10 +88,16 @@ impl FrameReader {
         (PREFIX + length).saturating_sub(self.buffer.len())
     }
 
-    /// How much of it the next read takes in at most: no more than has arrived, but for the first
+    /// How much of it is drawn for the next read: no more than has arrived, but for the first
     /// bytes, so that a claimed length is worth nothing.
     pub(crate) fn step(&self, length: usize) -> usize {
         self.missing(length).min(self.buffer.len().clamp(READ_STEP, LARGE_READ_STEP))
+    }
+
+    /// Whether a large frame gets a buffer of its size at once. One that grows by doubling is copied
+    /// again and again, and its batches keep up to twice their size alive.
+    fn is_believed(&self, length: usize) -> bool {
+        length > READ_AHEAD_BYTES && length <= BELIEVED_BYTES_MAX.min(2 * self.last_bytes)
     }
 
     /// Takes in some of it.
@@ -98,6 +109,12 @@ impl FrameReader {
     where
         R: AsyncRead + Unpin,
     {
+        if self.is_believed(length) && self.buffer.capacity() < PREFIX + length {
+            // With room for the next frame's length, which saves a read.
+            let mut whole = BytesMut::with_capacity(PREFIX + length + PREFIX);
+            whole.extend_from_slice(&self.buffer);
+            self.buffer = whole;
+        }
         self.buffer.reserve(self.step(length));
         match stream.read_buf(&mut self.buffer).await? {
             0 => Err(FrameError::Truncated),
@@ -122,6 +139,7 @@ impl FrameReader {
 
     /// The frame without its length, of which nothing is missing.
     pub(crate) fn take(&mut self, length: usize) -> Bytes {
+        self.last_bytes = length;
         self.buffer.advance(PREFIX);
         self.buffer.split_to(length).freeze()
     }
@@ -194,6 +212,18 @@ mod tests {
         let refused = next(&mut reader, b"\x05\xf5\xe1\x00abc").await;
         assert!(matches!(refused, Err(FrameError::Truncated)));
         assert!(reader.buffer.capacity() < 64 * 1024);
+    }
+
+    #[tokio::test]
+    async fn a_claim_is_believed_up_to_twice_the_frame_before() {
+        let first = [&100_000_u32.to_be_bytes()[..], &[7; 100_000]].concat();
+        for (claim, room) in [(200_000_u32, 200_004..200_100), (200_001, 0..100_000)] {
+            let mut reader = FrameReader::new(100_000_000);
+            next(&mut reader, &first).await.expect("a frame");
+            reader.buffer = BytesMut::new();
+            assert!(next(&mut reader, &claim.to_be_bytes()).await.is_err());
+            assert!(room.contains(&reader.buffer.capacity()), "{claim}");
+        }
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! `torture` and `bench` with clusters of their own, over a temporary folder.
+//! `torture` and `bench` with brokers of their own, over a temporary folder.
 #![cfg(not(madsim))]
 
 use std::process::Command;
@@ -40,7 +40,27 @@ fn a_member_that_does_not_start_says_why() {
 fn the_bench_counts_the_puts_of_commits() {
     let (code, out, log) = verdict("bench --members 2 --workloads commits --seconds 0.1");
     assert_eq!(code, Some(0), "{log}");
-    let row = out.lines().find(|line| line.starts_with("| 2 members, bucket + 0 ms | 100 |"));
-    let puts = row.and_then(|row| row.split('|').nth(7)?.trim().parse::<f64>().ok());
-    assert!(puts.is_some_and(|puts| puts > 0.0), "{out}");
+    assert!(cell(&out, "2 members, bucket + 0 ms | 100", 7) > 0.0, "{out}");
+}
+
+/// The number in a column of the row that begins so.
+fn cell(table: &str, row: &str, column: usize) -> f64 {
+    let row = table.lines().find(|line| line.starts_with(&format!("| {row} "))).expect(table);
+    row.split('|').nth(column).and_then(|cell| cell.trim().parse().ok()).expect(table)
+}
+
+#[test]
+fn the_bench_measures_the_core_without_a_broker() {
+    let (code, out, log) = verdict("bench --core --rounds 1 --seconds 0.02");
+    assert_eq!(code, Some(0), "{log}");
+    assert!(cell(&out, "produce-100b-x1", 3) > 0.0 && cell(&out, "transactions-1x20p", 3) > 0.0);
+}
+
+#[test]
+fn the_bench_tells_what_the_writer_beside_a_paced_client_wrote() {
+    let broker = verdict_net_tokio::test_broker::TestBroker::start();
+    let workload = "--workloads beside-large-produce --rounds 1 --seconds 0.3";
+    let (code, out, log) = verdict(&format!("bench --bootstrap {} {workload}", broker.bootstrap()));
+    assert_eq!(code, Some(0), "{log}");
+    assert!(cell(&out, "beside-large-produce", 4) > 0.0, "{out}");
 }

@@ -5,7 +5,6 @@ use verdict_core::types::Isolation;
 use super::consume::Consume;
 use super::growth::Growth;
 use super::link::LinkError;
-use super::mixed;
 use super::paced::Paced;
 use super::produce::Produce;
 use super::sample::Sample;
@@ -13,6 +12,7 @@ use super::template::Load;
 use super::transactions::Transactions;
 use super::transform::Transform;
 use super::workload::Run;
+use super::{crowded, mixed};
 
 /// What a workload does.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +22,7 @@ pub(super) enum Kind {
     Consume(Consume),
     Transform(Transform),
     Paced(Paced),
+    Crowded(Paced),
     Mixed,
     Growth(Growth),
 }
@@ -42,7 +43,7 @@ impl Workload {
 
     /// Whether it runs only when it is asked for by name.
     pub(super) const fn is_extra(&self) -> bool {
-        matches!(self.kind, Kind::Growth(_))
+        matches!(self.kind, Kind::Growth(_) | Kind::Crowded(_))
     }
 
     pub(super) fn run(&self, run: &mut Run<'_>) -> Result<Sample, LinkError> {
@@ -52,6 +53,7 @@ impl Workload {
             Kind::Consume(consume) => consume.run(run),
             Kind::Transform(transform) => transform.run(run),
             Kind::Paced(paced) => paced.run(run),
+            Kind::Crowded(paced) => crowded::run(paced, run),
             Kind::Mixed => mixed::run(run),
             Kind::Growth(growth) => growth.run(run),
         }
@@ -70,6 +72,13 @@ const PRODUCES: [(&str, u32, usize, i32, i32); 6] = [
 
 /// Producers and partitions.
 const TRANSACTIONS: [(i32, i32); 5] = [(1, 1), (1, 20), (16, 1), (16, 4), (64, 1)];
+
+const PACED: [(&str, &str, Paced); 4] = [
+    ("produce", "request", Paced::Produce { per_second: 200 }),
+    ("end-to-end", "record", Paced::EndToEnd { per_second: 200 }),
+    ("transactions", "commit", Paced::Transaction { per_second: 40, partitions: 1 }),
+    ("transactions-10p", "commit", Paced::Transaction { per_second: 40, partitions: 10 }),
+];
 
 /// All workloads, in the order they run.
 pub(super) fn all() -> Vec<Workload> {
@@ -95,13 +104,11 @@ pub(super) fn all() -> Vec<Workload> {
     let transform = Transform { applications: 4 };
     list.push(Workload::new("transform", "commit", Kind::Transform(transform)));
     list.push(Workload::new("mixed-open-transaction", "request", Kind::Mixed));
-    for (name, operation, paced) in [
-        ("paced-produce", "request", Paced::Produce { per_second: 200 }),
-        ("paced-end-to-end", "record", Paced::EndToEnd { per_second: 200 }),
-        ("paced-transactions", "commit", Paced::Transaction { per_second: 40, partitions: 1 }),
-        ("paced-transactions-10p", "commit", Paced::Transaction { per_second: 40, partitions: 10 }),
-    ] {
-        list.push(Workload::new(name, operation, Kind::Paced(paced)));
+    for (name, operation, paced) in PACED {
+        list.push(Workload::new(format!("paced-{name}"), operation, Kind::Paced(paced)));
+    }
+    for (name, operation, paced) in PACED {
+        list.push(Workload::new(format!("beside-large-{name}"), operation, Kind::Crowded(paced)));
     }
     for count in [10, 1_000, 10_000] {
         let name = format!("growth-partitions-{count}");
@@ -111,11 +118,11 @@ pub(super) fn all() -> Vec<Workload> {
         let name = format!("growth-producers-{count}");
         list.push(Workload::new(name, "request", Kind::Growth(Growth::Producers(count))));
     }
-    for count in [1, 100, 1_000] {
+    for count in [1, 10, 100, 1_000, 10_000] {
         let name = format!("growth-connections-{count}");
         list.push(Workload::new(name, "request", Kind::Growth(Growth::Connections(count))));
     }
-    for count in [10, 500] {
+    for count in [10, 500, 10_000] {
         let name = format!("growth-groups-{count}");
         list.push(Workload::new(name, "commit", Kind::Growth(Growth::Groups(count))));
     }

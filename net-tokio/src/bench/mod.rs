@@ -11,7 +11,9 @@
     reason = "a bench is about real time, and its threads wait as a client's do"
 )]
 
+pub(crate) mod alone;
 mod consume;
+mod crowded;
 mod groups;
 mod growth;
 mod link;

@@ -13,7 +13,7 @@ use super::template::{Identity, Load, PRODUCE, PRODUCE_VERSION, Template};
 use super::workload::{Run, beside};
 
 /// Requests of a connection that are in flight.
-const IN_FLIGHT: usize = 5;
+pub(super) const IN_FLIGHT: usize = 5;
 
 /// How to produce.
 #[derive(Clone, Copy, Debug)]
@@ -100,6 +100,11 @@ pub(super) fn in_turn(
 /// Takes in the answer to a Produce.
 pub(super) fn produced(link: &mut Link) -> Result<(), LinkError> {
     let (_, response) = client::decode_response(PRODUCE, PRODUCE_VERSION, link.receive()?)?;
+    all_taken(response)
+}
+
+/// Whether every partition of a Produce has taken its batch.
+pub(super) fn all_taken(response: Response) -> Result<(), LinkError> {
     let Response::Produce(ProduceResponseData { responses, .. }) = response else {
         return Err(LinkError::Unexpected);
     };

@@ -63,7 +63,7 @@ fn cpu_us(sample: &Sample, used: Option<Usage>) -> Option<f64> {
     Some(used?.cpu.as_secs_f64() * 1e6 / sample.operations.max(1) as f64)
 }
 
-fn median(mut values: Vec<f64>) -> Option<f64> {
+pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_unstable_by(f64::total_cmp);
     let middle = values.len() / 2;
     let upper = *values.get(middle)?;

@@ -15,7 +15,7 @@ use super::template::Identity;
 
 /// `FindCoordinator`'s kinds of key.
 const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+pub(super) const TRANSACTION: i8 = 1;
 /// How long a transaction may be open, in ms.
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 /// Partitions of one request: Apache Kafka writes 10,000 records for one at most.
@@ -29,13 +29,7 @@ pub(super) fn create_topic(
     partitions: i32,
 ) -> Result<(), LinkError> {
     let link = &mut Link::connect(address)?;
-    let creatable = CreatableTopic::default()
-        .with_name(KafkaString::from(topic.to_owned()))
-        .with_num_partitions(partitions.min(PARTITIONS_AT_ONCE))
-        .with_replication_factor(1);
-    let data =
-        CreateTopicsRequestData::default().with_topics(vec![creatable]).with_timeout_ms(30_000);
-    let Response::CreateTopics(answer) = link.call(5, &Request::CreateTopics(data))? else {
+    let Response::CreateTopics(answer) = link.call(5, &topic_request(topic, partitions))? else {
         return Err(LinkError::Unexpected);
     };
     let code = answer.topics.first().map_or(0, |topic| topic.error_code);
@@ -53,6 +47,16 @@ pub(super) fn create_topic(
     let mut reader = Reader::new(Link::connect(address)?, topic, 0..partitions, wish);
     persistently(|| reader.fetch())?;
     Ok(())
+}
+
+pub(super) fn topic_request(topic: &str, partitions: i32) -> Request {
+    let creatable = CreatableTopic::default()
+        .with_name(KafkaString::from(topic.to_owned()))
+        .with_num_partitions(partitions.min(PARTITIONS_AT_ONCE))
+        .with_replication_factor(1);
+    let data =
+        CreateTopicsRequestData::default().with_topics(vec![creatable]).with_timeout_ms(30_000);
+    Request::CreateTopics(data)
 }
 
 fn grow(link: &mut Link, topic: &str, count: i32) -> Result<(), LinkError> {
@@ -97,10 +101,7 @@ pub(super) fn find_group_coordinator(link: &mut Link, group: &str) -> Result<(),
 }
 
 fn find_coordinator(link: &mut Link, key: &str, kind: i8) -> Result<(), LinkError> {
-    let data = FindCoordinatorRequestData::default()
-        .with_key_type(kind)
-        .with_coordinator_keys(vec![KafkaString::from(key.to_owned())]);
-    let request = Request::FindCoordinator(data);
+    let request = coordinator_request(key, kind);
     persistently(|| match link.call(4, &request)? {
         Response::FindCoordinator(answer) => {
             let code = answer.coordinators.first().map_or(0, |found| found.error_code);
@@ -108,6 +109,13 @@ fn find_coordinator(link: &mut Link, key: &str, kind: i8) -> Result<(), LinkErro
         }
         _ => Err(LinkError::Unexpected),
     })
+}
+
+pub(super) fn coordinator_request(key: &str, kind: i8) -> Request {
+    let data = FindCoordinatorRequestData::default()
+        .with_key_type(kind)
+        .with_coordinator_keys(vec![KafkaString::from(key.to_owned())]);
+    Request::FindCoordinator(data)
 }
 
 /// A producer, transactional when it has an id.
@@ -118,18 +126,27 @@ pub(super) fn init_producer(
     if let Some(id) = transactional_id {
         find_transaction_coordinator(link, id)?;
     }
+    let request = init_request(transactional_id);
+    persistently(|| identity_of(link.call(5, &request)?))
+}
+
+pub(super) fn init_request(transactional_id: Option<&str>) -> Request {
     let data = InitProducerIdRequestData::default()
         .with_transactional_id(transactional_id.map(|id| KafkaString::from(id.to_owned())))
         .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS)
         .with_producer_id(-1)
         .with_producer_epoch(-1);
-    let request = Request::InitProducerId(data);
-    persistently(|| match link.call(5, &request)? {
-        Response::InitProducerId(answer) => {
-            check("InitProducerId", answer.error_code)?;
-            let (producer_id, producer_epoch) = (answer.producer_id, answer.producer_epoch);
-            Ok(Identity { producer_id, producer_epoch })
+    Request::InitProducerId(data)
+}
+
+/// Who a producer is from here on, by the answer to its InitProducerId or its EndTxn.
+pub(super) fn identity_of(response: Response) -> Result<Identity, LinkError> {
+    let (api, code, producer_id, producer_epoch) = match response {
+        Response::InitProducerId(it) => {
+            ("InitProducerId", it.error_code, it.producer_id, it.producer_epoch)
         }
-        _ => Err(LinkError::Unexpected),
-    })
+        Response::EndTxn(it) => ("EndTxn", it.error_code, it.producer_id, it.producer_epoch),
+        _ => return Err(LinkError::Unexpected),
+    };
+    check(api, code).map(|()| Identity { producer_id, producer_epoch })
 }

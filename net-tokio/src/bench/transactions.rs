@@ -4,17 +4,17 @@ use std::time::Instant;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::EndTxnRequestData;
-use verdict_core::wire::{Request, Response};
+use verdict_core::wire::Request;
 
-use super::link::{Link, LinkError, check, persistently};
+use super::link::{Link, LinkError, persistently};
 use super::produce::produced;
 use super::sample::Sample;
-use super::setup::{create_topic, init_producer};
+use super::setup::{create_topic, identity_of, init_producer};
 use super::template::{Identity, Load, Template};
 use super::workload::{Run, beside};
 
 /// EndTxn with a new epoch in its answer (KIP-890).
-const END_TXN_VERSION: i16 = 5;
+pub(super) const END_TXN_VERSION: i16 = 5;
 
 /// How to write transactions.
 #[derive(Clone, Copy, Debug)]
@@ -121,20 +121,8 @@ impl Writer {
 
     /// Commits; the next transaction has the epoch of the answer.
     pub(super) fn commit(&mut self) -> Result<(), LinkError> {
-        let data = EndTxnRequestData::default()
-            .with_transactional_id(KafkaString::from(self.id.clone()))
-            .with_producer_id(self.identity.producer_id)
-            .with_producer_epoch(self.identity.producer_epoch)
-            .with_committed(true);
-        let request = Request::EndTxn(data);
-        self.identity = persistently(|| match self.link.call(END_TXN_VERSION, &request)? {
-            Response::EndTxn(answer) => {
-                check("EndTxn", answer.error_code)?;
-                let (producer_id, producer_epoch) = (answer.producer_id, answer.producer_epoch);
-                Ok(Identity { producer_id, producer_epoch })
-            }
-            _ => Err(LinkError::Unexpected),
-        })?;
+        let request = commit_request(&self.id, self.identity);
+        self.identity = persistently(|| identity_of(self.link.call(END_TXN_VERSION, &request)?))?;
         self.sequence = 0;
         Ok(())
     }
@@ -150,4 +138,13 @@ impl Writer {
     pub(super) fn id(&self) -> &str {
         &self.id
     }
+}
+
+pub(super) fn commit_request(id: &str, identity: Identity) -> Request {
+    let data = EndTxnRequestData::default()
+        .with_transactional_id(KafkaString::from(id.to_owned()))
+        .with_producer_id(identity.producer_id)
+        .with_producer_epoch(identity.producer_epoch)
+        .with_committed(true);
+    Request::EndTxn(data)
 }

@@ -7,7 +7,7 @@ use clap::{Args, value_parser};
 
 use super::{EXIT_CONFIG, EXIT_FAILURE, Failure, entropy, entry};
 use crate::bench::members::Members;
-use crate::bench::{Bench, Target};
+use crate::bench::{Bench, Target, alone};
 use crate::crowd::{MEMBERS, Plan, unless_interrupted};
 
 /// Most brokers that are compared.
@@ -18,7 +18,7 @@ const BENCH_SECONDS_MAX: f64 = 3_600.0;
 #[derive(Debug, Args)]
 pub(super) struct Options {
     /// Address of a broker; given twice, both take turns and their ratios are told
-    #[arg(long, value_name = "HOST:PORT", required_unless_present = "members")]
+    #[arg(long, value_name = "HOST:PORT", required_unless_present_any = ["members", "core"])]
     bootstrap: Vec<String>,
     /// How one gets in: a client's properties, as Apache Kafka's tools take them
     #[arg(long, value_name = "FILE")]
@@ -32,9 +32,13 @@ pub(super) struct Options {
     /// Length of a round of one workload at one broker, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 3.0)]
     seconds: f64,
-    /// Which workloads, by a regular expression; growth-... run only when asked for
+    /// Which workloads, by a regular expression; growth-... and beside-... run only when asked for
     #[arg(long, value_name = "REGEX", default_value = "")]
     workloads: regex::Regex,
+    /// Measure the core alone instead, on one thread, without sockets or a disk
+    #[arg(long, conflicts_with_all = ["bootstrap", "command_config", "pid"])]
+    #[arg(conflicts_with_all = ["members", "bucket", "delays_ms", "set"])]
+    core: bool,
     /// Measure clusters of its own with so many members instead; the workloads are commits, idle,
     /// records and handover
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(MEMBERS))]
@@ -56,6 +60,11 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     let round_ms = (args.seconds.clamp(0.01, BENCH_SECONDS_MAX) * 1_000.0) as u64;
     if let Some(members) = args.members {
         return of_members(args, members, Duration::from_millis(round_ms));
+    }
+    if args.core {
+        let (round, out) = (Duration::from_millis(round_ms), &mut std::io::stdout());
+        let done = alone::run(&args.workloads, args.rounds, round, out);
+        return done.map_err(|error| Failure::new(EXIT_FAILURE, error));
     }
     if args.bootstrap.len() > BENCH_TARGETS_MAX {
         return Err(Failure::new(EXIT_CONFIG, "--bootstrap is given at most twice"));

@@ -20,10 +20,11 @@ use crate::access::Access;
 use crate::api::{self, Broker, Clients, Context};
 use crate::cluster::{Contact, Lag};
 use crate::config::{BrokerConfig, LogLevels};
-use crate::io::{ConnId, Input, Output};
+use crate::io::{ConnId, Input, Output, Ticket};
 use crate::meta::Unenforced;
 use crate::partition::Partition;
 use crate::quota::Quotas;
+use crate::store::Load;
 use crate::store::TurnId;
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
@@ -222,6 +223,18 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn lag(&self) -> Lag {
         self.shared.map(|shared| shared.membership.lag()).unwrap_or_default()
+    }
+
+    /// What the storage is busy with.
+    #[must_use]
+    pub fn load(&self) -> Load {
+        self.broker.store.load()
+    }
+
+    /// Whether turns are persisted when this file operation succeeds.
+    #[must_use]
+    pub fn persists_turns(&self, ticket: Ticket) -> bool {
+        self.broker.store.persists_turns(ticket)
     }
 
     /// Whether requests are served.

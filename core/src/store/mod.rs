@@ -10,6 +10,7 @@
 //! | `reading` | batches for whoever asks |
 //! | `cleaning` | compaction |
 //! | `copies` | segments that go because a bucket has their batches |
+//! | `load` | how much it has on its hands |
 //! | `start` | from files to logs |
 //! | `import` | Apache Kafka's files described as a checkpoint would |
 //! | `export` | a checkpoint's logs as Apache Kafka has them |
@@ -43,6 +44,7 @@ mod files;
 pub mod fuzz;
 pub mod import;
 mod journal;
+mod load;
 mod log;
 mod reading;
 mod start;
@@ -62,6 +64,7 @@ use self::cleaning::Cleanings;
 pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
+pub use self::load::Load;
 use self::log::logs::Logs;
 use self::reading::Reads;
 pub use self::reading::batches::{Batches, Place, Wanted};

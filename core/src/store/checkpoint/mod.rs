@@ -136,6 +136,11 @@ impl Checkpoint {
         self.waiting.contains_key(&id)
     }
 
+    /// Whether there are changed logs that it has not come to.
+    pub(crate) fn has_logs_to_come(&self) -> bool {
+        !self.to_do.is_empty()
+    }
+
     /// Whether so much was written that it is to be synced before there is more.
     const fn must_sync(&self) -> bool {
         self.set.files.len() >= self.sync_files_max

@@ -267,6 +267,17 @@ impl Journal {
             && self.files[1 - self.active].needed
     }
 
+    /// Bytes of the turns that wait for the next write.
+    pub(crate) const fn waiting_bytes(&self) -> u64 {
+        self.waiting_bytes
+    }
+
+    /// Bytes that can be written before turns have to wait for a checkpoint.
+    pub(crate) fn room_bytes(&self) -> u64 {
+        let other = if self.files[1 - self.active].needed { 0 } else { self.file_bytes };
+        self.file_bytes.saturating_sub(self.files[self.active].end).saturating_add(other)
+    }
+
     /// Whether more than half of it is not covered by a checkpoint.
     pub(crate) fn is_half_full(&self) -> bool {
         let needed = |file: &JournalFile| if file.needed { file.end } else { 0 };

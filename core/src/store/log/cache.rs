@@ -30,6 +30,11 @@ impl Cache {
         Self { max_bytes, bytes: 0, order: VecDeque::new() }
     }
 
+    /// What it holds beyond its bound, because that is not in segment files yet.
+    pub(crate) const fn excess_bytes(&self) -> u64 {
+        self.bytes.saturating_sub(self.max_bytes)
+    }
+
     /// A batch is being added to its log.
     pub(crate) fn added(&mut self, id: PartitionId, block: &Block) {
         self.bytes = self.bytes.saturating_add(cost(block));

@@ -3,6 +3,7 @@
 mod checkpoints;
 mod cleaning;
 mod damage;
+mod load;
 mod placing;
 mod power;
 mod properties;

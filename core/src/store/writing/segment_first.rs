@@ -207,6 +207,8 @@ pub(crate) struct HeldWrite {
     logs: BTreeMap<PartitionId, Offset>,
     /// Folders that got a file and are to be synced behind the writes.
     folders: BTreeSet<FilePath>,
+    /// It has come to them.
+    pub(crate) syncs_folders: bool,
     left: usize,
     failed: Option<FileError>,
 }
@@ -284,6 +286,7 @@ impl Store {
         if held.failed.is_none() && !held.folders.is_empty() {
             let folders = core::mem::take(&mut held.folders);
             held.left = folders.len();
+            held.syncs_folders = true;
             for folder in folders {
                 self.emit(Purpose::SegmentFirst, FileOp::SyncFolder { folder });
             }
@@ -366,6 +369,13 @@ impl HeldWrite {
     }
 
     const fn new(journal: FileOp) -> Self {
-        Self { journal, logs: BTreeMap::new(), folders: BTreeSet::new(), left: 0, failed: None }
+        Self {
+            journal,
+            logs: BTreeMap::new(),
+            folders: BTreeSet::new(),
+            syncs_folders: false,
+            left: 0,
+            failed: None,
+        }
     }
 }

@@ -68,6 +68,11 @@ impl NodeClock {
         now
     }
 
+    /// The monotonic one alone.
+    pub(crate) fn at(&self) -> Timestamp {
+        Timestamp(micros(self.clock.start.elapsed()).saturating_add(micros(self.ahead())))
+    }
+
     /// The runtime's instant of a point of the core's monotonic time.
     pub(crate) fn instant(&self, at: Timestamp) -> Instant {
         self.clock.instant(Timestamp(at.0.saturating_sub(micros(self.ahead()))))

@@ -45,6 +45,7 @@ use crate::routes::{Answer, Answered};
 use crate::software::Connected;
 use crate::stream::Stream;
 use crate::times::Way;
+use crate::traffic::{Scales, Weight};
 
 /// Time a peer has for a frame or an answer of no size at all.
 const TRANSFER_GRACE: Duration = Duration::from_secs(30);
@@ -127,6 +128,7 @@ pub(crate) async fn serve(
         software: None,
         in_node: VecDeque::new(),
         held: None,
+        scales: Scales::default(),
         muted: None,
         refused: None,
         out: BytesMut::new(),
@@ -214,6 +216,7 @@ struct InNode<'s> {
 /// A request that is read and waits for its turn.
 struct Held<'s> {
     decoded: Decoded,
+    weight: Weight,
     drawn: Drawn<'s>,
 }
 
@@ -242,6 +245,7 @@ struct Connection<'s> {
     /// What the node has, oldest first: one request of any kind, or several Produce.
     in_node: VecDeque<InNode<'s>>,
     held: Option<Held<'s>>,
+    scales: Scales,
     muted: Option<Muted>,
     /// What is wrong with the request behind those the node has: they are answered first.
     refused: Option<End>,
@@ -323,7 +327,8 @@ impl<'s> Connection<'s> {
             tokio::select! {
                 biased;
                 answer = &mut oldest.answer => answer,
-                () = self.frames.watch(&mut self.stream) => return Err(End::Peer),
+                // Who wants no answers may have sent more, and hung up.
+                () = self.frames.watch(&mut self.stream), if !oldest.is_produce => return Err(End::Peer),
             }
         };
         let Answered { answer, muted_until, in_node } = answer.map_err(|_| End::Stop)?;
@@ -361,7 +366,8 @@ impl<'s> Connection<'s> {
         let (frame, drawn) = self.next_frame(length, &self.shared.requests).await?;
         let decoded = wire::decode_request(frame, &self.shared.limits)?;
         self.last = Some(decoded.header.clone());
-        Ok(Held { decoded, drawn })
+        let weight = self.scales.weigh(&decoded.request, length as u64);
+        Ok(Held { decoded, weight, drawn })
     }
 
     /// The frame of that length off the wire, drawn from a budget. May be dropped half way and called
@@ -406,7 +412,7 @@ impl<'s> Connection<'s> {
         }
         let Some(held) = self.held.take() else { return Ok(()) };
         let held = if self.login.is_some() { self.with_login(held).await? } else { Some(held) };
-        let Some(Held { decoded: Decoded { header, request }, drawn }) = held else {
+        let Some(Held { decoded: Decoded { header, request }, weight, drawn }) = held else {
             return Ok(());
         };
         self.note_software(&request);
@@ -427,6 +433,7 @@ impl<'s> Connection<'s> {
             version: header.version,
             client_id: header.client_id,
             request,
+            weight,
             answer,
         };
         match passed.refused {
@@ -437,6 +444,10 @@ impl<'s> Connection<'s> {
             }
         }
         self.in_node.push_back(in_node);
+        // To read and check it took as long as many small ones do, which may wait for this thread.
+        if matches!(weight, Weight::Large(_)) && self.shared.lights.wish().is_gentle {
+            tokio::task::yield_now().await;
+        }
         Ok(())
     }
 

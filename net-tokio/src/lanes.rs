@@ -25,7 +25,7 @@ use crate::phase::Phase;
 use crate::rt::{self, Worker};
 
 /// Bytes of a write that is performed rather than handed over.
-const BRIEF_BYTES_MAX: usize = 64 * 1024;
+const BRIEF_BYTES_MAX: u64 = 64 * 1024;
 
 /// Inputs that a lane handles in a row: its result and what may have come meanwhile.
 const LANE_BUDGET: u32 = 4;
@@ -116,13 +116,15 @@ async fn run_jobs<M: Machine<Urgent = Urgent>>(
     }
 }
 
+/// The bytes of a write that turns wait for; `None` for any other operation.
+pub(crate) fn turn_bytes(op: &FileOp) -> Option<u64> {
+    let FileOp::Write { data, lane: Lane::Journal, .. } = op else { return None };
+    Some(data.iter().map(Bytes::len).sum::<usize>() as u64)
+}
+
 fn is_brief(op: &FileOp) -> bool {
-    match op {
-        FileOp::Write { data, sync: false, lane: Lane::Journal, .. } => {
-            data.iter().map(Bytes::len).sum::<usize>() <= BRIEF_BYTES_MAX
-        }
-        _ => false,
-    }
+    matches!(op, FileOp::Write { sync: false, .. })
+        && turn_bytes(op).is_some_and(|bytes| bytes <= BRIEF_BYTES_MAX)
 }
 
 fn perform(files: &dyn Files, meters: &Meters, op: FileOp) -> FileResult {

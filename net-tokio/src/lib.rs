@@ -11,6 +11,7 @@
 //! Rules that hold here:
 //!
 //! * whoever has work for the node drives it, one at a time ([`driven`]);
+//! * large requests wait in front of it, so that small ones pass them ([`traffic`]);
 //! * one request of a connection is in the node at a time, so answers leave in request order;
 //! * memory follows what has arrived: frames grow as their bytes come, and all bytes in flight
 //!   are drawn from one budget, so that a broker under pressure stops reading, not working;
@@ -98,5 +99,6 @@ mod times;
 mod tls;
 #[cfg(not(madsim))]
 pub mod torture;
+mod traffic;
 mod volume;
 pub mod workload;

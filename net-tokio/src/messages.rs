@@ -11,6 +11,7 @@ use verdict_core::node::Survey;
 use verdict_core::wire::Request;
 
 use crate::routes::Answered;
+use crate::traffic::Weight;
 
 /// What connections send, in their own order.
 pub(crate) enum Event {
@@ -28,6 +29,19 @@ pub(crate) enum Event {
     Look(Box<Survey>, oneshot::Sender<Looked>),
     /// The connection is gone.
     Closed(ConnId),
+}
+
+impl Event {
+    /// The connection in whose order it has to stay, if any, and what it weighs.
+    pub(crate) fn origin(&self) -> Option<(ConnId, Weight)> {
+        match self {
+            Self::Ask(ask) => Some((ask.conn, ask.weight)),
+            Self::Opened(conn, _) | Self::LoggedIn(conn, _) | Self::Closed(conn) => {
+                Some((*conn, Weight::Other))
+            }
+            Self::Credential(_) | Self::Ping(_) | Self::Look(..) => None,
+        }
+    }
 }
 
 /// A survey after its next step.
@@ -52,6 +66,7 @@ pub(crate) struct Ask {
     pub(crate) version: i16,
     pub(crate) client_id: Arc<str>,
     pub(crate) request: Request,
+    pub(crate) weight: Weight,
     pub(crate) answer: oneshot::Sender<Answered>,
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use verdict_core::cluster::NodeId;
 use verdict_core::config::LogLevels;
-use verdict_core::io::{FileResult, Input, Output, RequestId, Ticket};
+use verdict_core::io::{ConnId, FileResult, Input, Output, RequestId, Ticket};
 use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::Offset;
@@ -24,7 +24,7 @@ use crate::clock::NodeClock;
 use crate::cluster::Ways;
 use crate::driven::{Driven, Machine};
 use crate::inbox::Next;
-use crate::lanes::Lanes;
+use crate::lanes::{Lanes, turn_bytes};
 use crate::live_settings::LiveSettings;
 use crate::log;
 use crate::messages::{Ask, Event, Looked, Lookup, Notice, Urgent};
@@ -33,6 +33,7 @@ use crate::outgoing;
 use crate::phase::{Phase, reached};
 use crate::rig::Rig;
 use crate::routes::{Answer, Routes};
+use crate::traffic::{Moment, Traffic};
 use crate::volume;
 
 /// The node, and everything that is needed to drive it.
@@ -55,6 +56,7 @@ pub(crate) struct NodeMachine {
     log_levels: LogLevels,
     phase: watch::Receiver<Phase>,
     routes: Routes,
+    traffic: Traffic<Event>,
     /// File operations that were done on the spot and not taken in yet.
     done: VecDeque<(Ticket, FileResult)>,
     node_id: NodeId,
@@ -71,7 +73,7 @@ impl NodeMachine {
     /// A node before its start.
     pub(crate) fn new(
         (node, node_id, has_authorizer): (Node, NodeId, bool),
-        (lanes, ways, meters): (Lanes, Option<Ways>, Arc<Meters>),
+        (lanes, traffic, ways, meters): (Lanes, Traffic<Event>, Option<Ways>, Arc<Meters>),
         (notices, live): (mpsc::UnboundedSender<Notice>, watch::Sender<Option<LiveSettings>>),
         (phase, rig): (watch::Receiver<Phase>, Option<Arc<Rig>>),
     ) -> Self {
@@ -89,6 +91,7 @@ impl NodeMachine {
             log_levels: log::levels(),
             phase,
             routes: Routes::default(),
+            traffic,
             done: VecDeque::new(),
             node_id,
             has_authorizer,
@@ -98,9 +101,84 @@ impl NodeMachine {
         }
     }
 
+    fn arrive(&mut self, event: Event) {
+        // Answers of a member wait for the bucket, which is the faster the more it gets at once.
+        let event = match event.origin().filter(|_| self.ways.is_none()) {
+            Some((conn, weight)) => self.traffic.arrive(self.clock.at(), conn, weight, event),
+            None => Some(event),
+        };
+        if let Some(event) = event {
+            self.take(event);
+        }
+    }
+
+    fn take(&mut self, event: Event) {
+        let input = match event {
+            Event::Ask(ask) => self.admit(*ask),
+            Event::Opened(conn, host) => Input::ConnectionOpened { conn, host },
+            Event::LoggedIn(conn, principal) => Input::LoggedIn { conn, principal },
+            Event::Credential(lookup) => return self.look_up(lookup),
+            Event::Ping(answer) => return answer.send(()).unwrap_or(()),
+            Event::Look(mut survey, answer) => {
+                let now = self.clock.now();
+                let is_all = self.node.view().look(&mut survey);
+                self.meters.was_busy(self.clock.instant(now.at).elapsed());
+                // Who asked may be gone.
+                let looked = Looked { survey, is_all, wall_ms: now.wall_ms };
+                return answer.send(looked).unwrap_or_else(drop);
+            }
+            Event::Closed(conn) => {
+                self.routes.closed(conn);
+                Input::ConnectionClosed { conn }
+            }
+        };
+        self.feed(input);
+    }
+
+    /// Takes all that waits of one connection, or of every one, and `then` what ends it.
+    fn after_release(&mut self, conn: Option<ConnId>, then: impl FnOnce(&mut Self)) {
+        for event in self.traffic.release(conn) {
+            self.take(event);
+            if self.is_over() {
+                return;
+            }
+        }
+        then(self);
+    }
+
+    /// Takes what waits and may go now; whether there was any.
+    fn let_in(&mut self, now: Timestamp) -> bool {
+        let mut any = false;
+        loop {
+            let (load, small_waits) = (self.node.view().load(), self.routes.small_waits());
+            let moment = Moment { now, load, small_waits };
+            let Some(event) = self.traffic.next(moment).filter(|_| !self.is_over()) else {
+                self.traffic.show(moment);
+                return any;
+            };
+            self.take(event);
+            any = true;
+        }
+    }
+
+    /// The node begins the journal's next write as soon as it learns that the last one has ended: what
+    /// is to go along has to be there before.
+    fn file_done(&mut self, ticket: Ticket, result: FileResult) {
+        if self.node.view().persists_turns(ticket) {
+            let now = self.clock.at();
+            self.traffic.written(now, self.routes.small_waits());
+            let has_taken = self.let_in(now);
+            self.traffic.departed();
+            if has_taken && self.is_over() {
+                return;
+            }
+        }
+        self.feed(Input::FileDone { ticket, result });
+    }
+
     fn admit(&mut self, ask: Ask) -> Input {
-        let Ask { conn, version, client_id, request, answer } = ask;
-        let id = self.routes.enter(conn, answer);
+        let Ask { conn, version, client_id, request, weight, answer } = ask;
+        let id = self.routes.enter(conn, weight.is_small(), answer);
         Input::Request { id, conn, version, client_id, request }
     }
 
@@ -190,6 +268,9 @@ impl NodeMachine {
                     self.answer(id, Answer::Disconnect(reason));
                 }
                 Output::File { ticket, op } => {
+                    if let Some(bytes) = turn_bytes(&op) {
+                        self.traffic.writes(now.at, bytes);
+                    }
                     self.done.extend(self.lanes.submit(ticket, op, self.starting));
                 }
                 Output::Ready => {
@@ -261,32 +342,20 @@ impl Machine for NodeMachine {
     type Event = Event;
 
     fn handle(&mut self, input: Next<Urgent, Event>) {
-        let input = match input {
-            Next::Urgent(Urgent::FileDone { ticket, result }) => Input::FileDone { ticket, result },
+        match input {
+            Next::Urgent(Urgent::FileDone { ticket, result }) => self.file_done(ticket, result),
             Next::Urgent(Urgent::JobDone { ticket, done }) => {
-                Input::JobDone { ticket, done: *done }
+                self.feed(Input::JobDone { ticket, done: *done });
             }
-            Next::Urgent(Urgent::Cluster(news)) => Input::Cluster(news),
-            Next::Urgent(Urgent::Stop) => Input::Stop,
-            Next::Event(Event::Ask(ask)) => self.admit(*ask),
-            Next::Event(Event::Opened(conn, host)) => Input::ConnectionOpened { conn, host },
-            Next::Event(Event::LoggedIn(conn, principal)) => Input::LoggedIn { conn, principal },
-            Next::Event(Event::Credential(lookup)) => return self.look_up(lookup),
-            Next::Event(Event::Ping(answer)) => return answer.send(()).unwrap_or(()),
-            Next::Event(Event::Look(mut survey, answer)) => {
-                let now = self.clock.now();
-                let is_all = self.node.view().look(&mut survey);
-                self.meters.was_busy(self.clock.instant(now.at).elapsed());
-                // Who asked may be gone.
-                let looked = Looked { survey, is_all, wall_ms: now.wall_ms };
-                return answer.send(looked).unwrap_or_else(drop);
+            Next::Urgent(Urgent::Cluster(news)) => self.feed(Input::Cluster(news)),
+            Next::Urgent(Urgent::Stop) => {
+                self.after_release(None, |machine| machine.feed(Input::Stop));
             }
-            Next::Event(Event::Closed(conn)) => {
-                self.routes.closed(conn);
-                Input::ConnectionClosed { conn }
+            Next::Event(closed @ Event::Closed(conn)) => {
+                self.after_release(Some(conn), |machine| machine.take(closed));
             }
-        };
-        self.feed(input);
+            Next::Event(event) => self.arrive(event),
+        }
         // A busy node's timers are not kept waiting by its requests.
         if !self.stopped {
             self.tick_when_due();
@@ -306,17 +375,22 @@ impl Machine for NodeMachine {
             return true;
         }
         let ahead = self.clock.ahead();
-        let due = self.node.next_timeout().is_some_and(|at| at <= self.clock.now().at);
+        let now = self.clock.at();
+        let has_taken = self.let_in(now);
+        if has_taken && self.is_over() {
+            return true;
+        }
+        let due = self.node.next_timeout().is_some_and(|at| at <= now);
         if due {
             self.feed(Input::Tick);
         } else if let Some(rig) = &self.rig {
             rig.caught_up(ahead);
         }
-        due
+        due || has_taken
     }
 
     fn next_timeout(&self) -> Option<Timestamp> {
-        self.node.next_timeout()
+        self.node.next_timeout().into_iter().chain(self.traffic.next_timeout()).min()
     }
 
     fn is_over(&self) -> bool {

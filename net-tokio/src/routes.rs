@@ -42,6 +42,7 @@ impl Answered {
 struct Waiting {
     conn: ConnId,
     answer: oneshot::Sender<Answered>,
+    is_small: bool,
     taken: Instant,
     /// Nothing, as long as the node is still at it.
     handled: Option<Instant>,
@@ -53,16 +54,30 @@ pub(crate) struct Routes {
     last_id: u64,
     waiting: BTreeMap<RequestId, Waiting>,
     by_conn: BTreeSet<(ConnId, RequestId)>,
+    /// How many of them are small.
+    small: usize,
 }
 
 impl Routes {
     /// Gives a request its number.
-    pub(crate) fn enter(&mut self, conn: ConnId, answer: oneshot::Sender<Answered>) -> RequestId {
+    pub(crate) fn enter(
+        &mut self,
+        conn: ConnId,
+        is_small: bool,
+        answer: oneshot::Sender<Answered>,
+    ) -> RequestId {
         self.last_id += 1;
         let id = RequestId(self.last_id);
-        self.waiting.insert(id, Waiting { conn, answer, taken: Instant::now(), handled: None });
+        self.small += usize::from(is_small);
+        self.waiting
+            .insert(id, Waiting { conn, answer, is_small, taken: Instant::now(), handled: None });
         self.by_conn.insert((conn, id));
         id
+    }
+
+    /// Whether a small request waits for its answer.
+    pub(crate) const fn small_waits(&self) -> bool {
+        self.small > 0
     }
 
     /// The node has done for a request what it could at once; it may be answered by now.
@@ -80,7 +95,10 @@ impl Routes {
         muted: impl FnOnce(ConnId) -> Option<Instant>,
     ) {
         // No entry: the connection closed first, and its answer with it.
-        if let Some(Waiting { conn, answer: waiting, taken, handled }) = self.waiting.remove(&id) {
+        if let Some(Waiting { conn, answer: waiting, is_small, taken, handled }) =
+            self.waiting.remove(&id)
+        {
+            self.small -= usize::from(is_small);
             self.by_conn.remove(&(conn, id));
             let answered = Instant::now();
             let in_node = InNode { taken, handled: handled.unwrap_or(answered), answered };
@@ -91,12 +109,9 @@ impl Routes {
 
     /// Forgets what a connection waits for.
     pub(crate) fn closed(&mut self, conn: ConnId) {
-        let mut rest = self.by_conn.split_off(&(conn, RequestId(0)));
-        while rest.first().is_some_and(|(other, _)| *other == conn) {
-            if let Some((_, id)) = rest.pop_first() {
-                self.waiting.remove(&id);
-            }
+        let its = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
+        for (_, id) in self.by_conn.extract_if(its, |_| true) {
+            self.small -= usize::from(self.waiting.remove(&id).is_some_and(|gone| gone.is_small));
         }
-        self.by_conn.append(&mut rest);
     }
 }

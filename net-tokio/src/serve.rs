@@ -5,6 +5,7 @@
 //! several brokers hands over what it leads before all that.
 
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use crate::rig::Rig;
 use crate::rt::{self, Worker};
 use crate::serving::{Next, Serving, late};
 use crate::settings::{Served, Settings};
+use crate::traffic::Traffic;
 
 /// How long requests that are in the node when a stop begins may take to be answered.
 pub const STOP_GRACE: Duration = Duration::from_secs(2);
@@ -183,7 +185,8 @@ impl Life {
         let meters = Arc::new(Meters::new(served.into_iter().map(|served| served.name)));
         let (lanes, mut workers) =
             Lanes::start(&env.files, &node, &env.phase, &meters).map_err(ServeError::Thread)?;
-        let known = (Arc::clone(&meters), rig.clone());
+        let lights = env.files.lights().unwrap_or_default();
+        let known = (Arc::clone(&lights), Arc::clone(&meters), rig.clone());
         let shared = Arc::new(Shared::new(settings, &broker, Arc::clone(&node), known));
         let has_authorizer = broker.authorizer_class_name.is_some();
         let is_member = plan.is_some();
@@ -194,10 +197,12 @@ impl Life {
             Ok(ways)
         });
         let ways = ways.transpose().map_err(ServeError::Thread)?;
+        let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+        let traffic = Traffic::new(&broker, lights, processors);
         let core = if is_member { Node::in_bucket(broker) } else { Node::new(broker) };
         let machine = NodeMachine::new(
             (core, settings.broker.node_id, has_authorizer),
-            (lanes, ways, meters),
+            (lanes, traffic, ways, meters),
             (notice, say),
             (env.phase.clone(), rig),
         );

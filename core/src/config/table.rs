@@ -283,6 +283,9 @@ properties! {
     /// A batch of this many bytes or more goes to its segment at once, and the journal names the
     /// place only; -1 for 8192 with durability `os` and none with `fsync`.
     verdict_place_bytes: i64 = -1, "-1", "verdict.place.bytes", [-1, MAX];
+    /// Whether Produce requests of 64 KiB and more, and checkpoints, give way to small requests. `false`
+    /// gives large batches a higher rate, and small requests longer waits.
+    verdict_small_first: bool = true, "true", "verdict.small.first", [MIN, MAX];
     /// Memory for recent record batches, in bytes.
     verdict_cache_bytes: u64 = 16777216, "16777216", "verdict.cache.bytes", [0, MAX];
     /// Fewest bytes of one partition that go to a consumer straight from the segment file

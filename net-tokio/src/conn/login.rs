@@ -25,6 +25,7 @@ use crate::outgoing::Outgoing;
 use crate::phase::{Phase, reached};
 use crate::routes::Answer;
 use crate::sasl::{Exchange, Mechanism, Passed, Refused, Sasl, Step};
+use crate::traffic::Weight;
 
 /// Numbers of the requests that may go before a login.
 const SASL_HANDSHAKE: i16 = 17;
@@ -107,7 +108,7 @@ impl<'s> Connection<'s> {
         let RequestHeader { version, correlation_id, client_id, .. } = header;
         self.note_software(&request);
         let (answer, answered) = oneshot::channel();
-        let ask = Ask { conn: self.id, version, client_id, request, answer };
+        let ask = Ask { conn: self.id, version, client_id, request, weight: Weight::Other, answer };
         self.shared.tell(Event::Ask(Box::new(ask))).await.map_err(|_| End::Stop)?;
         let (response, opened) = match answered.await.map_err(|_| End::Stop)?.answer {
             Answer::Respond(response, opened) => (response, opened),
@@ -142,7 +143,7 @@ impl<'s> Connection<'s> {
         let (Some(sasl), Some(before)) = (&gate.guard.sasl, self.login.take()) else {
             return Ok(());
         };
-        let Held { decoded, drawn } = held;
+        let Held { decoded, drawn, .. } = held;
         self.frames.limit(sasl.receive_bytes_max);
         // What came with the handshake is nothing to keep for others to wait.
         drop(drawn);

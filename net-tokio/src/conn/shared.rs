@@ -12,6 +12,7 @@ use verdict_core::wire::Limits;
 use super::LOGIN_TIME;
 use crate::budget::Budget;
 use crate::driven::{Driven, Gone};
+use crate::files::Lights;
 use crate::messages::{Event, Lookup};
 use crate::meters::Meters;
 use crate::node_loop::NodeMachine;
@@ -33,6 +34,8 @@ pub(crate) struct Shared {
     /// For frames of clients that have not logged in: they hold up nobody who has.
     pub(super) logins: Budget,
     pub(super) answers: Budget,
+    /// Tells whether small requests are expected.
+    pub(super) lights: Arc<Lights>,
     /// What is counted of all of them.
     pub(crate) meters: Arc<Meters>,
     /// Where a test has its say.
@@ -44,7 +47,7 @@ impl Shared {
         settings: &Settings,
         broker: &BrokerConfig,
         node: Arc<Driven<NodeMachine>>,
-        (meters, rig): (Arc<Meters>, Option<Arc<Rig>>),
+        (lights, meters, rig): (Arc<Lights>, Arc<Meters>, Option<Arc<Rig>>),
     ) -> Self {
         let inflight = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
         Self {
@@ -53,6 +56,7 @@ impl Shared {
             requests: Budget::new(inflight),
             logins: Budget::new(inflight.min(LOGIN_BYTES)),
             answers: Budget::new(inflight),
+            lights,
             meters,
             rig,
             node,

@@ -13,8 +13,8 @@ use rustix::io::Errno;
 use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, FileRun};
 
 use super::handles::Handles;
-use super::sync_all::FileSystem;
-use super::{Files, LockKind, OpenRun, Volume, cache, kafka_dir, kafkas_lock};
+use super::write_back::{WriteBack, WriteOut};
+use super::{Files, Lights, LockKind, OpenRun, Volume, cache, kafka_dir, kafkas_lock, range};
 
 /// The file in a data directory that says, by the system's lock on it, that a broker is using it.
 pub(super) const LOCK_FILE: &str = ".lock";
@@ -47,7 +47,7 @@ pub enum DataDirError {
 pub struct DataDir {
     root: PathBuf,
     /// Held: the system releases the lock when the file is closed, also after a kill.
-    lock: File,
+    lock: Arc<File>,
     /// Nothing in it is read after a restart, so nothing is synced.
     is_cache: bool,
 }
@@ -117,7 +117,7 @@ impl DataDir {
         // On NFS both kinds are one, and the first may be what is in the way of the second: that alone keeps
         // everybody out there.
         if kafkas()? || (lock.unlock().is_ok() && kafkas()?) {
-            Ok(Self { root: root.to_owned(), lock, is_cache: false })
+            Ok(Self { root: root.to_owned(), lock: Arc::new(lock), is_cache: false })
         } else {
             Err(DataDirError::Locked(root.to_owned()))
         }
@@ -128,7 +128,8 @@ impl DataDir {
 pub struct DiskFiles {
     dir: DataDir,
     handles: Handles,
-    file_system: FileSystem,
+    /// `None` for a cache, of which nothing has to reach the disk.
+    write_back: Option<WriteBack>,
     /// Each [`OpenRun`] holds one.
     open_runs: Arc<()>,
 }
@@ -137,8 +138,9 @@ impl DiskFiles {
     /// Operations below `dir`, which stays locked as long as this value lives.
     #[must_use]
     pub fn new(dir: DataDir) -> Self {
-        let file_system = FileSystem::of(&dir.root);
-        Self { dir, handles: Handles::default(), file_system, open_runs: Arc::new(()) }
+        let start = || WriteBack::start(dir.root.clone(), write_out(Arc::clone(&dir.lock)));
+        let write_back = (!dir.is_cache).then(start);
+        Self { dir, handles: Handles::default(), write_back, open_runs: Arc::new(()) }
     }
 
     /// The place of a path on the disk. Refuses one that would leave the data directory; the core
@@ -208,8 +210,27 @@ impl DiskFiles {
 
     fn write(&self, path: &FilePath, at: u64, data: &[Bytes], sync: bool) -> io::Result<()> {
         let file = self.file(path, true)?;
-        write_all_vectored_at(&file, data, at)?;
-        if sync && !self.dir.is_cache { file.sync_data() } else { Ok(()) }
+        let end = write_all_vectored_at(&file, data, at)?;
+        match &self.write_back {
+            Some(_) if sync => file.sync_data()?,
+            Some(write_back) => write_back.written(path.as_str(), at..end),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn sync<'p>(&self, paths: impl IntoIterator<Item = &'p FilePath>) -> io::Result<()> {
+        let inside = |path: &'p FilePath| self.place(path.as_str()).map(|_| path.as_str());
+        let paths: Vec<&str> = paths.into_iter().map(inside).collect::<io::Result<_>>()?;
+        self.write_back.as_ref().map_or(Ok(()), |write_back| write_back.sync(&paths))
+    }
+
+    /// A path no longer names the file, or the folder, that it did.
+    fn forget(&self, path: &FilePath) {
+        self.handles.forget(path.as_str());
+        if let Some(write_back) = &self.write_back {
+            write_back.forget(path.as_str());
+        }
     }
 
     /// A segment that an import linked is Apache Kafka's too: that keeps its bytes.
@@ -225,7 +246,7 @@ impl DiskFiles {
         copy.set_len(length)?;
         copy.sync_all()?;
         fs::rename(&own, &place)?;
-        self.handles.forget(path.as_str());
+        self.forget(path);
         Ok(())
     }
 
@@ -247,9 +268,8 @@ impl DiskFiles {
 
     fn rename(&self, source: &FilePath, target: &FilePath) -> io::Result<()> {
         let renamed = fs::rename(self.place(source.as_str())?, self.place(target.as_str())?);
-        self.handles.forget(source.as_str());
-        self.handles.forget_folder(source.as_str());
-        self.handles.forget(target.as_str());
+        self.forget(source);
+        self.forget(target);
         renamed
     }
 
@@ -263,25 +283,22 @@ impl DiskFiles {
             }
             FileOp::Sync { .. } | FileOp::SyncFolder { .. } | FileOp::SyncAll { .. }
                 if self.dir.is_cache => {}
-            FileOp::Sync { path } => self.file(path, false)?.sync_data()?,
+            FileOp::Sync { path } => {
+                // Here a file that is absent is an error.
+                self.file(path, false)?;
+                self.sync([path])?;
+            }
             FileOp::SyncFolder { folder } => {
                 File::open(self.place(folder.as_str())?)?.sync_all()?;
             }
-            FileOp::SyncAll { files, folders } => {
-                let places: Vec<PathBuf> = files
-                    .iter()
-                    .chain(folders)
-                    .map(|path| self.place(path.as_str()))
-                    .collect::<io::Result<_>>()?;
-                self.file_system.sync(&places)?;
-            }
+            FileOp::SyncAll { files, folders } => self.sync(files.iter().chain(folders))?,
             FileOp::Truncate { path, length } => self.truncate(path, *length)?,
             FileOp::Allocate { path, length } => self.allocate(path, *length)?,
             FileOp::Rename { source, target } => self.rename(source, target)?,
             FileOp::Remove { path } => {
                 let removed = absent_is_fine(fs::remove_file(self.place(path.as_str())?));
                 // After it: another lane may have opened the file up to then.
-                self.handles.forget(path.as_str());
+                self.forget(path);
                 removed?;
             }
             FileOp::CreateFolder { folder } => match fs::create_dir(self.place(folder.as_str())?) {
@@ -292,7 +309,7 @@ impl DiskFiles {
             },
             FileOp::RemoveFolder { folder } => {
                 let removed = absent_is_fine(fs::remove_dir_all(self.place(folder.as_str())?));
-                self.handles.forget_folder(folder.as_str());
+                self.forget(folder);
                 removed?;
             }
         }
@@ -325,6 +342,10 @@ impl Files for DiskFiles {
         Some(OpenRun { file, position, length, _open: Arc::clone(&self.open_runs) })
     }
 
+    fn lights(&self) -> Option<Arc<Lights>> {
+        self.write_back.as_ref().map(|write_back| Arc::clone(write_back.lights()))
+    }
+
     fn volume(&self) -> Option<Volume> {
         let about = rustix::fs::statvfs(&self.dir.root).ok()?;
         Some(Volume {
@@ -334,8 +355,22 @@ impl Files for DiskFiles {
     }
 }
 
-/// `pwritev` until everything is written.
-fn write_all_vectored_at(file: &File, data: &[Bytes], mut at: u64) -> io::Result<()> {
+/// How pieces reach the disk that a file is on which nobody writes to.
+fn write_out(unchanged: Arc<File>) -> WriteOut {
+    // Asked once: later on a refusal could not be told from a write that failed.
+    if let Err(error) = range::write_out(&unchanged, &(0..1)) {
+        tracing::debug!(%error, "files are not written back before their syncs");
+        return Box::new(|_, _| Ok(()));
+    }
+    Box::new(move |file, bytes| {
+        range::write_out(file, bytes)?;
+        // The sync of any file empties the disk's own cache, where the pieces would pile up.
+        unchanged.sync_data()
+    })
+}
+
+/// `pwritev` until everything is written; where that ends.
+fn write_all_vectored_at(file: &File, data: &[Bytes], mut at: u64) -> io::Result<u64> {
     let mut slices: Vec<IoSlice<'_>> =
         data.iter().filter(|part| !part.is_empty()).map(|part| IoSlice::new(part)).collect();
     let mut rest = &mut slices[..];
@@ -351,7 +386,7 @@ fn write_all_vectored_at(file: &File, data: &[Bytes], mut at: u64) -> io::Result
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(())
+    Ok(at)
 }
 
 fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {

@@ -1,12 +1,16 @@
 //! The data directory: one trait, the real disk, and a disk in memory that can lose power.
 
+mod backlog;
 mod cache;
 mod disk;
 mod handles;
 mod kafka_dir;
 mod kafka_lock;
+mod lights;
 mod memory;
+mod range;
 mod sync_all;
+mod write_back;
 
 use std::fs::File;
 use std::sync::Arc;
@@ -19,6 +23,8 @@ pub(crate) use self::cache::{MOVED, is_one as is_cache};
 pub use self::disk::{DataDir, DataDirError, DiskFiles};
 pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdicts};
 pub use self::kafka_lock::{LockKind, kafkas_lock};
+pub use self::lights::Lights;
+pub(crate) use self::lights::{WIDE_PIECE_BYTES, Wish};
 pub use self::memory::{MemoryDisk, MemoryFiles, PowerLoss};
 
 /// Performs file operations, from two lanes at once.
@@ -37,6 +43,11 @@ pub trait Files: Send + Sync + 'static {
     /// called before the node is given anything else: afterwards the name may be another file's.
     /// `None` where that cannot be done, or too many are open: the bytes are to be read at once.
     fn open(&self, _run: &FileRun) -> Option<OpenRun> {
+        None
+    }
+
+    /// The signs that its work in the background goes by; `None` where it has none.
+    fn lights(&self) -> Option<Arc<Lights>> {
         None
     }
 

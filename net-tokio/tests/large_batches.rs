@@ -1,0 +1,114 @@
+//! Large batches wait in front of the node. Clients see nothing of that but time.
+#![cfg(not(madsim))]
+
+#[expect(dead_code, reason = "these tests need no encryption")]
+mod talk;
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+
+use bytes::Bytes;
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::{
+    CreatableTopic, CreateTopicsRequestData, PartitionProduceData, ProduceRequestData,
+    TopicProduceData,
+};
+use verdict_core::batch::BatchBuilder;
+use verdict_core::wire::{Request, Response, client};
+use verdict_net_tokio::test_broker::TestBroker;
+
+const PARTITIONS: i32 = 4;
+const LARGE: usize = 300_000;
+const SMALL: usize = 100;
+
+fn broker(durability: &str, journal_bytes: &str) -> TestBroker {
+    let broker = TestBroker::start_with(&[
+        ("verdict.durability", durability),
+        ("verdict.journal.bytes", journal_bytes),
+        ("verdict.cache.bytes", "500000"),
+    ]);
+    let topic = CreatableTopic::default()
+        .with_name(KafkaString::from_static("t"))
+        .with_num_partitions(PARTITIONS)
+        .with_replication_factor(1);
+    let create =
+        CreateTopicsRequestData::default().with_topics(vec![topic]).with_timeout_ms(20_000);
+    let create = client::encode_request(&Request::CreateTopics(create), 5, 0, None);
+    talk::ask(&mut talk::plain(&broker.bootstrap()), &create.expect("encodable")).expect("created");
+    broker
+}
+
+/// One record of an idempotent producer.
+fn produce(partition: i32, sequence: i32, bytes: usize, acks: i16) -> Bytes {
+    let mut batch = BatchBuilder::new(-1).producer(7, 0, sequence);
+    batch.push(None, Some(&vec![7; bytes]), &[]);
+    let records = Some(batch.build().bytes().clone());
+    let partition = PartitionProduceData::default().with_index(partition).with_records(records);
+    let topic = TopicProduceData::default()
+        .with_name(KafkaString::from_static("t"))
+        .with_partition_data(vec![partition]);
+    let data = ProduceRequestData::default()
+        .with_acks(acks)
+        .with_timeout_ms(20_000)
+        .with_topic_data(vec![topic]);
+    client::encode_produce(&data, 9, sequence, None).expect("encodable")
+}
+
+/// The error code and the offset of the next answer.
+fn produced(stream: &mut TcpStream) -> (i16, i64) {
+    let frame = talk::frame(stream).expect("an answer in time");
+    let (_, answer) = client::decode_response(0, 9, frame.into()).expect("an answer");
+    let Response::Produce(answer) = answer else { panic!("another answer") };
+    let partition = &answer.responses[0].partition_responses[0];
+    (partition.error_code, partition.base_offset)
+}
+
+#[test]
+fn writers_that_outrun_the_journal_keep_their_order_are_refused_nothing_and_outlive_a_crash() {
+    const SENT: i32 = 60;
+    for durability in ["fsync", "os"] {
+        // Three large batches fill it.
+        let mut broker = broker(durability, "1048576");
+        let address = &broker.bootstrap();
+        std::thread::scope(|scope| {
+            for partition in 0..PARTITIONS {
+                scope.spawn(move || {
+                    let mut stream = talk::plain(address);
+                    for sequence in 0..SENT {
+                        let bytes = if sequence % (partition + 1) == 0 { SMALL } else { LARGE };
+                        stream.write_all(&produce(partition, sequence, bytes, -1)).expect("sent");
+                    }
+                    for offset in 0..SENT {
+                        assert_eq!(produced(&mut stream), (0, offset.into()), "{durability}");
+                    }
+                });
+            }
+        });
+        broker.crash();
+        let mut stream = talk::plain(address);
+        for partition in 0..PARTITIONS {
+            stream.write_all(&produce(partition, SENT, LARGE, -1)).expect("sent");
+            assert_eq!(produced(&mut stream), (0, SENT.into()), "{durability}");
+        }
+    }
+}
+
+#[test]
+fn what_wants_no_answer_is_stored_although_its_sender_hangs_up_at_once() {
+    let broker = broker("fsync", "67108864");
+    for partition in 0..PARTITIONS {
+        let bytes = |sequence| if sequence < 30 { LARGE } else { SMALL };
+        let all: Vec<_> = (0..60).map(|at| produce(partition, at, bytes(at), 0)).collect();
+        let mut stream = talk::plain(&broker.bootstrap());
+        stream.write_all(&all.concat()).expect("sent");
+        stream.shutdown(Shutdown::Write).expect("hung up");
+        assert_eq!(stream.read(&mut [0]).expect("the broker hangs up too"), 0);
+        // The node learns of the end a moment later.
+        let mut stream = talk::plain(&broker.bootstrap());
+        let follows = (0..100).any(|_| {
+            stream.write_all(&produce(partition, 60, LARGE, -1)).expect("sent");
+            produced(&mut stream) == (0, 60)
+        });
+        assert!(follows);
+    }
+}

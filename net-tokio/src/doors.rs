@@ -12,10 +12,15 @@ use tokio::task::JoinHandle;
 use crate::admission::{Admission, Permit};
 use crate::error::ServeError;
 use crate::listeners;
+use crate::rt;
 use crate::settings::Settings;
 
 /// Rest after a failed accept, which is mostly a lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Connections that may wait to be accepted. After a restart all clients come at once, and one that finds
+/// the queue full tries again a second later.
+const BACKLOG: i32 = 4_096;
 
 /// All listeners of a life.
 pub(crate) struct Doors {
@@ -78,6 +83,7 @@ impl Doors {
 async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
     let Some(port) = address.strip_prefix(':') else {
         let listener = TcpListener::bind(address).await?;
+        rt::set_backlog(&listener, BACKLOG);
         let local = listener.local_addr()?;
         return Ok((listener, local));
     };
@@ -87,6 +93,7 @@ async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
         }
         bound => bound?,
     };
+    rt::set_backlog(&listener, BACKLOG);
     let local = SocketAddr::from((Ipv4Addr::UNSPECIFIED, listener.local_addr()?.port()));
     Ok((listener, local))
 }
@@ -132,5 +139,21 @@ fn listen_error(address: &str, error: io::Error) -> ServeError {
     match error.kind() {
         io::ErrorKind::AddrInUse => ServeError::AddressInUse(address.to_owned()),
         _ => ServeError::Listen { address: address.to_owned(), error },
+    }
+}
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn hundreds_of_clients_that_come_at_once_find_room_in_the_queue() {
+        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+        let (_listener, local) = bind("127.0.0.1:0").await.unwrap();
+        for client in 0..allowed.trim().parse::<u32>().unwrap().min(300) {
+            let connected = std::net::TcpStream::connect_timeout(&local, Duration::from_secs(10));
+            assert!(connected.is_ok(), "client {client}: {connected:?}");
+        }
     }
 }

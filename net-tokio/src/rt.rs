@@ -8,6 +8,7 @@
 
 use std::future::Future;
 
+use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 /// Ends when the worker it belongs to has ended.
@@ -100,6 +101,18 @@ pub(crate) fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
 pub(crate) fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
     work()
 }
+
+/// Lets so many connections wait to be accepted, as far as the system allows it.
+#[cfg(not(madsim))]
+pub(crate) fn set_backlog(listener: &TcpListener, connections: i32) {
+    if let Err(error) = rustix::net::listen(listener, connections) {
+        tracing::debug!(%error, "a listener keeps its short queue");
+    }
+}
+
+/// A simulated listener has no such bound.
+#[cfg(madsim)]
+pub(crate) const fn set_backlog(_listener: &TcpListener, _connections: i32) {}
 
 /// Ends the process when it is dropped by a panic.
 #[cfg(not(madsim))]

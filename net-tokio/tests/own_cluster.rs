@@ -64,3 +64,12 @@ fn the_bench_tells_what_the_writer_beside_a_paced_client_wrote() {
     assert_eq!(code, Some(0), "{log}");
     assert!(cell(&out, "beside-large-produce", 4) > 0.0, "{out}");
 }
+
+#[test]
+fn the_bench_gets_answers_over_many_connections_however_short_the_round() {
+    let broker = verdict_net_tokio::test_broker::TestBroker::start();
+    let workload = "--workloads growth-connections-100$ --rounds 1 --seconds 0.001";
+    let (code, out, log) = verdict(&format!("bench --bootstrap {} {workload}", broker.bootstrap()));
+    assert_eq!(code, Some(0), "{log}");
+    assert!(cell(&out, "growth-connections-100", 3) > 0.0, "{out}");
+}

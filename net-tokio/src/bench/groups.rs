@@ -68,6 +68,8 @@ fn join_all(run: &Run<'_>, topic: &str, count: i32) -> Result<Vec<Member>, LinkE
     for index in 0..count {
         let group = KafkaString::from(format!("{topic}-{index}"));
         let mut link = Link::connect(&run.address)?;
+        // Without an answer in between, connections would overrun the listener's queue.
+        find_group_coordinator(&mut link, topic)?;
         send_join(&mut link, &group)?;
         links.push((group, link));
     }

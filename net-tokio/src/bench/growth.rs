@@ -1,15 +1,16 @@
 //! The cost of one request as something else grows: partitions, producers, connections, groups.
 
+use std::collections::VecDeque;
 use std::time::Instant;
 
 use super::groups::groups;
 use super::link::{Link, LinkError};
 use super::paced::Paced;
-use super::produce::{Source, in_turn};
+use super::produce::{Source, in_turn, produced};
 use super::sample::Sample;
 use super::setup::{create_topic, init_producer};
 use super::template::{Identity, Load, Template};
-use super::workload::{Run, beside};
+use super::workload::Run;
 
 /// One record of 100 bytes: what a request costs by itself.
 const LOAD: Load = Load { records: 1, record_bytes: 100 };
@@ -102,16 +103,38 @@ fn measure(
     run.measured(|end| in_turn(link, templates, sources, IN_FLIGHT, |_| Instant::now() >= end))
 }
 
+/// One thread serves all of them in turn: thousands of threads would not have begun when the round ends.
 fn connections(run: &Run<'_>, count: i32) -> Result<Sample, LinkError> {
     let topic = run.name("connections");
     create_topic(&run.address, &topic, 1)?;
-    beside(run, count, |_| {
-        let mut template = [Template::new(&topic, &[0], LOAD, None)?];
+    let mut template = Template::new(&topic, &[0], LOAD, None)?;
+    let mut turns = VecDeque::new();
+    for _ in 0..count {
         let mut link = Link::connect(&run.address)?;
         let identity = init_producer(&mut link, None)?;
-        Ok(move |end| {
-            let mut source = [Source { template: 0, identity, sequence: 0 }];
-            in_turn(&mut link, &mut template, &mut source, 1, |_| Instant::now() >= end)
-        })
+        turns.push_back((link, identity, 0, None));
+    }
+    // Closing them is not measured.
+    let mut done = Vec::new();
+    run.measured(|end| {
+        let (began, mut sample) = (Instant::now(), Sample::default());
+        while let Some((mut link, identity, sequence, sent)) = turns.pop_front() {
+            if let Some(since) = sent {
+                produced(&mut link)?;
+                sample.took(since);
+                sample.operations += 1;
+                sample.records += template.records();
+                sample.bytes += template.bytes();
+            }
+            let now = Instant::now();
+            if sent.is_some() && now >= end {
+                done.push(link);
+            } else {
+                link.send(template.frame(sequence, identity, sequence))?;
+                turns.push_back((link, identity, template.next_sequence(sequence), Some(now)));
+            }
+        }
+        sample.elapsed = began.elapsed();
+        Ok(sample)
     })
 }

@@ -287,7 +287,12 @@ impl Log {
             sizes.chain(before.map(|file| file.bytes)).sum::<u64>().saturating_sub(keep)
         });
         let mut gone = 0_usize;
-        for &(end, size, max_timestamp) in &all {
+        for (at, &(end, size, max_timestamp)) in all.iter().enumerate() {
+            // A closed segment without batches has no age. It goes with a neighbour, and keeps none.
+            if size == 0 && at + 1 < all.len() && end <= high_watermark {
+                gone += usize::from(gone > 0);
+                continue;
+            }
             let expired = retention_ms >= 0
                 && max_timestamp >= 0
                 && now_ms.saturating_sub(max_timestamp) > retention_ms;
@@ -296,7 +301,7 @@ impl Log {
                 break;
             }
             excess = excess.map(|excess| excess.saturating_sub(size));
-            gone += 1;
+            gone = at + 1;
         }
         // Below the start already, and kept so far because the log was written there.
         let left_over = self.segments.get(1).is_some_and(|next| next.base <= self.log_start);
@@ -507,5 +512,16 @@ mod tests {
         log.log_start = 1;
         assert_eq!(log.retained_from(i64::MAX, -1, -1, 4), None, "it has records still");
         assert_eq!(log.retained_from(1_001, 0, -1, 4), Some(2));
+    }
+
+    #[test]
+    fn an_empty_segment_does_not_keep_those_behind_it_from_retention() {
+        for (empty, base) in [(0, 0), (1, 2)] {
+            let mut log = log_of(&[10, 20, 30, 1_000]);
+            log.segments[empty] = Segment::new(base);
+            assert_eq!(log.retained_from(1_000, 5_000, -1, 8), None);
+            assert_eq!(log.retained_from(1_000, 100, -1, 8), Some(6));
+            assert_eq!(log.retained_from(1_000, -1, 0, 6), Some(6));
+        }
     }
 }

@@ -17,12 +17,13 @@ use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData
 use super::clients::Broker;
 use super::context::Context;
 use super::delayed::{CommitTopic, Delayed};
+use super::refuse::refuse;
 use crate::error::ErrorCode;
 use crate::group::{
     CommitPartition, Fetched, FetchedOffset, GroupError, OffsetCommit, PartitionResults,
 };
 use crate::types::{TopicId, TopicName, TopicPartition};
-use crate::wire::Response;
+use crate::wire::{Request, Response};
 
 pub(super) fn commit(broker: &mut Broker, context: Context, request: OffsetCommitRequestData) {
     let by_id = context.version >= 10;
@@ -152,19 +153,22 @@ struct Wanted {
 pub(super) fn fetch(broker: &mut Broker, context: &Context, request: OffsetFetchRequestData) {
     let stable = context.version >= 7 && request.require_stable;
     if context.version < 8 {
-        let topics = request.topics.map(|topics| {
+        let topics = request.topics.as_ref().map(|topics| {
             topics
-                .into_iter()
+                .iter()
                 .map(|topic| {
                     let name = TopicName::from(topic.name.as_str());
-                    (name, TopicId::default(), topic.partition_indexes)
+                    (name, TopicId::default(), topic.partition_indexes.clone())
                 })
                 .collect()
         });
-        let wanted = Wanted { group: request.group_id, member: None, epoch: -1, topics };
+        let wanted = Wanted { group: request.group_id.clone(), member: None, epoch: -1, topics };
         let group = fetch_group(broker, context.version, wanted, stable);
-        let data = top_level(group, context.version);
-        return broker.respond(context.id, Response::OffsetFetch(data));
+        return match ErrorCode::from(group.error_code) {
+            ErrorCode::None => broker.respond(context.id, Response::OffsetFetch(top_level(group))),
+            // Version 1 has no top-level error code and repeats the error in each partition.
+            code => refuse(broker, context, &Request::OffsetFetch(request), code),
+        };
     }
     let groups = request
         .groups
@@ -310,12 +314,9 @@ fn partition_of((to, found): Fetched) -> OffsetFetchResponsePartitions {
     }
 }
 
-/// Below v8 the one group's answer is the response itself; below v2 there is no error for the
-/// whole, so every partition carries it.
-fn top_level(group: OffsetFetchResponseGroup, version: i16) -> OffsetFetchResponseData {
-    let whole = if version < 2 { 0 } else { group.error_code };
+/// Converts the result for one group to the layout of versions below 8, which have no group list.
+fn top_level(group: OffsetFetchResponseGroup) -> OffsetFetchResponseData {
     OffsetFetchResponseData {
-        error_code: whole,
         topics: group
             .topics
             .into_iter()
@@ -329,11 +330,7 @@ fn top_level(group: OffsetFetchResponseGroup, version: i16) -> OffsetFetchRespon
                         committed_offset: part.committed_offset,
                         committed_leader_epoch: part.committed_leader_epoch,
                         metadata: part.metadata,
-                        error_code: if version < 2 && group.error_code != 0 {
-                            group.error_code
-                        } else {
-                            part.error_code
-                        },
+                        error_code: part.error_code,
                         ..Default::default()
                     })
                     .collect(),

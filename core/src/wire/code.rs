@@ -60,9 +60,14 @@ pub fn code_of(response: &Response) -> i16 {
         Response::OffsetCommit(data) => {
             first(data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code))
         }
-        Response::OffsetFetch(data) => first(data.groups.iter().flat_map(|g| {
-            g.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).chain([g.error_code])
-        })),
+        Response::OffsetFetch(data) => {
+            let below_v8 = data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
+            let from_v8 = data.groups.iter().flat_map(|g| {
+                let partitions = g.topics.iter().flat_map(|t| &t.partitions);
+                partitions.map(|p| p.error_code).chain([g.error_code])
+            });
+            first(below_v8.chain(from_v8).chain([data.error_code]))
+        }
         Response::DescribeTransactions(data) => {
             first(data.transaction_states.iter().map(|t| t.error_code))
         }

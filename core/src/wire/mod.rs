@@ -26,7 +26,7 @@ mod request;
 mod response;
 mod shape;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod txn_offset_commit;
 
 pub use self::apis::{API_VERSIONS, APIS, ApiRange, INIT_PRODUCER_ID_UNSTABLE_MAX, api_range};

@@ -21,6 +21,7 @@ mod lso;
 mod marker_ordering;
 mod named_again;
 mod offsets_in_transaction;
+mod old_versions;
 mod one_node;
 mod own_records;
 mod protocol;

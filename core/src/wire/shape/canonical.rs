@@ -24,6 +24,40 @@ pub(in crate::wire) fn response(key: i16, version: i16, random: &mut Random) -> 
     body(responses::SHAPES, key, version, &mut Canonical { random, blobs: Blobs::Present }).0
 }
 
+/// Returns a request in which no array is empty or null, so that it names something of each kind.
+pub(in crate::wire) fn populated_request(key: i16, version: i16, random: &mut Random) -> Vec<u8> {
+    let mut values = Populated(Canonical { random, blobs: Blobs::Null });
+    body(requests::SHAPES, key, version, &mut values).0
+}
+
+struct Populated<'a>(Canonical<'a>);
+
+impl Values for Populated<'_> {
+    fn random(&mut self) -> &mut Random {
+        self.0.random
+    }
+
+    fn fixed(&mut self, name: &'static str, size: usize, tagged: bool) -> [u8; 16] {
+        self.0.fixed(name, size, tagged)
+    }
+
+    fn text(&mut self, name: &'static str, _tagged: bool) -> Vec<u8> {
+        self.0.text(name, true)
+    }
+
+    fn blob(&mut self, name: &'static str) -> Vec<u8> {
+        self.0.blob(name)
+    }
+
+    fn count(&mut self, _name: &'static str) -> usize {
+        1
+    }
+
+    fn is_null(&mut self, kind: &'static Kind) -> bool {
+        matches!(kind, Kind::Blob)
+    }
+}
+
 struct Canonical<'a> {
     random: &'a mut Random,
     blobs: Blobs,

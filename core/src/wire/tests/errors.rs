@@ -4,7 +4,7 @@ use std::vec::Vec;
 
 use bytes::BytesMut;
 
-use super::{every_version, request_frame};
+use super::{client_sees_error, every_version, populated_request, request_frame};
 use crate::error::ErrorCode;
 use crate::wire::apis::has_tagged_response_header;
 use crate::wire::shape::canonical;
@@ -34,6 +34,21 @@ fn every_request_of_every_version_has_an_error_answer_that_can_be_encoded() {
             assert_eq!(read.unwrap().1.api_key() as i16, api.key);
         }
     }
+}
+
+#[test]
+fn error_survives_encoding_in_every_api_and_version() {
+    let mut lost = Vec::new();
+    for (api, version) in every_version() {
+        let request = populated_request(api.key, version);
+        let response = error_response(&request, version, ErrorCode::NotCoordinator).unwrap();
+        if !client_sees_error(version, &response) {
+            lost.push((api.name, version));
+        }
+    }
+    // These versions have an error code only per log directory, and the request names none.
+    // Apache Kafka also responds with an empty list.
+    assert_eq!(lost, [("DescribeLogDirs", 1), ("DescribeLogDirs", 2)]);
 }
 
 #[test]

@@ -6,16 +6,43 @@ mod refusals;
 mod round_trip;
 mod second_opinion;
 
+use std::format;
 use std::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::apis::{has_tagged_response_header, is_flexible};
-use super::{APIS, ApiRange};
+use super::shape::canonical;
+use super::shape::generate::Random;
+use super::{APIS, ApiRange, Limits, Request, Response, client, decode_request, encode_response};
 
 /// Every served API in every served version.
-fn every_version() -> impl Iterator<Item = (&'static ApiRange, i16)> {
+pub(crate) fn every_version() -> impl Iterator<Item = (&'static ApiRange, i16)> {
     APIS.iter().flat_map(|api| (api.min..=api.max).map(move |version| (api, version)))
+}
+
+/// Returns a random request that names one item of each kind and expects a response.
+pub(crate) fn populated_request(key: i16, version: i16) -> Request {
+    let body = canonical::populated_request(key, version, &mut Random(31));
+    let frame = request_frame(key, version, &body);
+    let mut request = decode_request(frame, &Limits::default()).unwrap().request;
+    if let Request::Produce(produce) = &mut request {
+        produce.acks = -1;
+    }
+    request
+}
+
+/// Encodes and decodes a response, and returns whether the client sees an error code in any field.
+pub(crate) fn client_sees_error(version: i16, response: &Response) -> bool {
+    let mut out = BytesMut::new();
+    encode_response(version, 7, response, &mut out).unwrap();
+    let frame = out.split_off(4).freeze();
+    let (_, decoded) = client::decode_response(response.api_key() as i16, version, frame).unwrap();
+    match &decoded {
+        // This one holds an `ErrorCode`; all others hold numbers in fields named `*error_code`.
+        Response::TxnOffsetCommit(_) => super::code_of(&decoded) != 0,
+        _ => format!("{decoded:?}").split("error_code: ").skip(1).any(|at| !at.starts_with('0')),
+    }
 }
 
 /// A request frame, without its size, around a body.

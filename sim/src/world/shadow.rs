@@ -61,6 +61,9 @@ pub(super) fn recover(
         Durability::Fsync => shadow.disk.crash(&mut shadow.choices),
         Durability::Os => shadow.disk.kill(&mut shadow.choices),
     }
+    // The shadow checks what is durable, not whether there is space. Its clock also starts at 0,
+    // which would make a disk that was full at any earlier time full again.
+    shadow.disk.fill_until(0);
     shadow.start();
     shadow.all(parts)
 }
@@ -294,5 +297,19 @@ impl Shadow {
                 | Output::Stopped => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shadow_recovers_from_a_disk_that_was_full_earlier() {
+        let mut disk = SimDisk::default();
+        disk.fill_until(1_000_000);
+        let config = BrokerConfig { verdict_journal_bytes: 1 << 16, ..BrokerConfig::default() };
+        let events = recover(&config, &disk, 0, 1);
+        assert!(matches!(events[..], [Event::Recovered { .. }]), "{events:?}");
     }
 }

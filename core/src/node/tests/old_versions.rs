@@ -1,24 +1,32 @@
 //! Errors reach clients whose version of a response lacks the field that usually carries them.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::verbs::find_coordinator;
 use crate::error::ErrorCode;
 use crate::node::testing::Bench;
-use crate::wire::tests::{client_sees_error, every_version, populated_request};
+use crate::wire::tests::{decoded_errors, every_version, populated_request};
 use crate::wire::{Response, code_of};
 
 const OFFSET_FETCH: i16 = 9;
 
 #[test]
-fn request_that_fails_in_the_latest_version_fails_in_every_version() {
-    let fails = |key: i16, version: i16| {
-        // A new broker has no topics and no coordinators, so most requests fail.
-        let response = Bench::start().ask(version, populated_request(key, version));
-        client_sees_error(version, &response)
+fn coordinator_error_reaches_the_client_in_every_version() {
+    // A new broker has no coordinators yet.
+    let errors = |key: i16, version: i16| {
+        decoded_errors(version, &Bench::start().ask(version, populated_request(key, version)))
     };
+    let not_coordinator = ErrorCode::NotCoordinator.code();
+    let affected: BTreeSet<i16> = every_version()
+        .filter(|(api, version)| errors(api.key, *version).contains(&not_coordinator))
+        .map(|(api, _)| api.key)
+        .collect();
+    assert!(affected.contains(&OFFSET_FETCH) && affected.len() >= 10, "{affected:?}");
     let silent: Vec<_> = every_version()
-        .filter(|(api, version)| fails(api.key, api.max) && !fails(api.key, *version))
+        .filter(|(api, version)| {
+            affected.contains(&api.key) && errors(api.key, *version).is_empty()
+        })
         .map(|(api, version)| (api.name, version))
         .collect();
     assert_eq!(silent, []);

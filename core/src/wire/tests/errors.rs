@@ -4,7 +4,7 @@ use std::vec::Vec;
 
 use bytes::BytesMut;
 
-use super::{client_sees_error, every_version, populated_request, request_frame};
+use super::{decoded_errors, every_version, populated_request, request_frame};
 use crate::error::ErrorCode;
 use crate::wire::apis::has_tagged_response_header;
 use crate::wire::shape::canonical;
@@ -42,7 +42,7 @@ fn error_survives_encoding_in_every_api_and_version() {
     for (api, version) in every_version() {
         let request = populated_request(api.key, version);
         let response = error_response(&request, version, ErrorCode::NotCoordinator).unwrap();
-        if !client_sees_error(version, &response) {
+        if !decoded_errors(version, &response).contains(&ErrorCode::NotCoordinator.code()) {
             lost.push((api.name, version));
         }
     }

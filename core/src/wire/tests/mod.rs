@@ -32,17 +32,17 @@ pub(crate) fn populated_request(key: i16, version: i16) -> Request {
     request
 }
 
-/// Encodes and decodes a response, and returns whether the client sees an error code in any field.
-pub(crate) fn client_sees_error(version: i16, response: &Response) -> bool {
+/// Encodes and decodes a response, and returns the non-zero error codes that the client sees.
+pub(crate) fn decoded_errors(version: i16, response: &Response) -> Vec<i16> {
     let mut out = BytesMut::new();
     encode_response(version, 7, response, &mut out).unwrap();
     let frame = out.split_off(4).freeze();
     let (_, decoded) = client::decode_response(response.api_key() as i16, version, frame).unwrap();
-    match &decoded {
-        // This one holds an `ErrorCode`; all others hold numbers in fields named `*error_code`.
-        Response::TxnOffsetCommit(_) => super::code_of(&decoded) != 0,
-        _ => format!("{decoded:?}").split("error_code: ").skip(1).any(|at| !at.starts_with('0')),
-    }
+    // TxnOffsetCommit holds an `ErrorCode`; all others hold numbers in fields named `*error_code`.
+    let text = format!("{decoded:?}");
+    let fields = text.split("error_code: ").skip(1).map(|at| at.split(',').next().unwrap());
+    let codes = fields.map(|code| code.parse().unwrap()).chain([super::code_of(&decoded)]);
+    codes.filter(|code| *code != 0).collect()
 }
 
 /// A request frame, without its size, around a body.

@@ -344,6 +344,15 @@ impl Store {
         }
     }
 
+    /// Returns the segment files that a cleaning has replaced in memory but not yet in a durable
+    /// checkpoint. Recovery still resolves the journal's references against them.
+    pub(crate) fn replaced_segments(&self) -> impl Iterator<Item = FilePath> {
+        let installed = self.cleanings.current.iter().filter(|it| it.stage == Stage::Commit);
+        installed.flat_map(|cleaning| {
+            cleaning.sources.iter().map(|source| Kind::Log.path(&cleaning.folder, source.base))
+        })
+    }
+
     /// Takes the new segments into use; `false` when the log has changed below them.
     fn install(&mut self, cleaning: &mut Cleaning) -> bool {
         let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return false };

@@ -313,6 +313,35 @@ fn a_checkpoint_without_durability_covers_the_places_that_its_turns_name_in_othe
 }
 
 #[test]
+fn log_deleted_during_a_cleaning_stays_deleted_after_power_loss() {
+    for random in 0..16 {
+        let (mut world, cleaned) = known_log(StoreConfig { durability: Durability::Os, ..LARGE });
+        let deleted = world.create(2, "u");
+        world.append(deleted, 1, &[7; 10]);
+        world.settle();
+        world.pass(2000);
+        world.settle();
+        for _ in 0..4 {
+            world.append(cleaned, 1, &[7; 900]);
+            world.settle();
+        }
+        world.clean(cleaned);
+        while world.store.checkpoints.current.is_none() {
+            assert!((0..3).any(|lane| world.step(lane, None)), "the cleaning starts a checkpoint");
+        }
+        // The directory is removed before the checkpoint that names the cleaned segments is durable.
+        world.turn(alloc::vec![Change::Delete(deleted)]);
+        world.flush();
+        while world.step(0, None) || world.step(2, None) {}
+        while world.step(1, None) {}
+        assert!(world.step(2, None) && world.store.checkpoints.current.is_some());
+        world.crash(random << 60);
+        world.recover();
+        assert!(!world.confirmed.contains_key(&deleted));
+    }
+}
+
+#[test]
 fn what_is_placed_and_deleted_since_is_there_until_a_checkpoint_has_its_producers() {
     for (records_before, random) in [(0, 0), (0, u64::MAX), (1, 0), (1, u64::MAX)] {
         let (mut world, id) = known_log(LARGE);

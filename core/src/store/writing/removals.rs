@@ -76,6 +76,7 @@ impl Store {
             mark!(RemovalsWaitForSync);
             let folders = alloc::vec![FilePath::from("")];
             let mut set = SyncSet { folders, ..SyncSet::default() };
+            set.files.extend(self.replaced_segments());
             set.add_turns(self.logs.by_id.values());
             self.emit(Purpose::RemovalSync(self.removals.queue.len()), set.into_op());
         } else {

@@ -380,6 +380,9 @@ impl Store {
 
     fn end_checkpoint(&mut self) {
         let Some(checkpoint) = self.checkpoints.current.take() else { return };
+        // A log described late in the checkpoint is clean although it includes later turns. Only
+        // another checkpoint releases those turns from the journal.
+        self.checkpoints.root_dirty |= self.journal.persisted() > checkpoint.sequence;
         if !self.stopping {
             return;
         }

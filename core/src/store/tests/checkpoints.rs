@@ -2,9 +2,12 @@
 
 use alloc::format;
 
+use bytes::Bytes;
+
 use super::world::{CONFIG, Change, World};
 use crate::io::{FileError, FileOp, FilePath};
-use crate::store::StoreConfig;
+use crate::store::export::{self, ExportError};
+use crate::store::{StoreConfig, files};
 use crate::types::TopicPartition;
 
 const LOGS: u64 = 500;
@@ -212,4 +215,39 @@ fn a_failed_sync_of_a_checkpoint_ends_all_appending_until_a_restart() {
     assert_eq!(world.failures.len(), 1);
     world.crash(8);
     world.recover();
+}
+
+/// Starts a checkpoint of two logs, and persists a turn for the second before it is described.
+fn turn_during_checkpoint(begin: impl FnOnce(&mut World)) -> World {
+    let mut world = World::new(StoreConfig { sync_files_max: 1, ..CONFIG });
+    let logs = [world.create(1, "t"), world.create(2, "u")];
+    world.settle();
+    begin(&mut world);
+    world.poll();
+    assert!(world.store.checkpoints.current.is_some());
+    world.append(logs[1], 1, &[7; 10]);
+    world.flush();
+    while world.step(0, None) {}
+    world.settle();
+    world
+}
+
+#[test]
+fn clean_stop_covers_a_turn_persisted_during_its_last_checkpoint() {
+    let world = turn_during_checkpoint(|world| world.store.stop());
+    assert_eq!(exportable(&world), Ok(()));
+}
+
+#[test]
+fn idle_store_covers_a_turn_persisted_during_a_checkpoint() {
+    let mut world = turn_during_checkpoint(|world| world.pass(2000));
+    world.pass(2000);
+    world.settle();
+    assert_eq!(exportable(&world), Ok(()));
+}
+
+/// Export accepts a directory only if its checkpoint covers the whole journal.
+fn exportable(world: &World) -> Result<(), ExportError> {
+    let read = |name: &str| Bytes::copy_from_slice(world.disk.file(name).unwrap());
+    export::logs(&files::CHECKPOINTS.map(read), files::JOURNAL.map(read).into()).map(drop)
 }

@@ -1,7 +1,8 @@
 //! What the pages for people say of a broker that clients really use.
 #![cfg(not(madsim))]
 
-mod browse;
+#[path = "support/http.rs"]
+mod http;
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use verdict_net_tokio::test_broker::TestBroker;
 
-use self::browse::{broker, get};
+use self::http::{broker, get};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

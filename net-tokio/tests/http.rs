@@ -1,7 +1,8 @@
 //! Metrics and health, as the tools of operators ask for them; and whoever else comes by that port.
 #![cfg(not(madsim))]
 
-mod browse;
+#[path = "support/http.rs"]
+mod http;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,7 +12,7 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{InitProducerIdRequestData, MetadataRequestData};
 use verdict_core::wire::{Request, client};
 
-use self::browse::{broker, get};
+use self::http::{broker, get};
 
 /// Far more than an answer takes.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -2,7 +2,8 @@
 #![cfg(not(madsim))]
 
 #[expect(dead_code, reason = "these tests need no encryption")]
-mod talk;
+#[path = "support/connection.rs"]
+mod connection;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -34,7 +35,8 @@ fn broker(durability: &str, journal_bytes: &str) -> TestBroker {
     let create =
         CreateTopicsRequestData::default().with_topics(vec![topic]).with_timeout_ms(20_000);
     let create = client::encode_request(&Request::CreateTopics(create), 5, 0, None);
-    talk::ask(&mut talk::plain(&broker.bootstrap()), &create.expect("encodable")).expect("created");
+    connection::ask(&mut connection::plain(&broker.bootstrap()), &create.expect("encodable"))
+        .expect("created");
     broker
 }
 
@@ -56,7 +58,7 @@ fn produce(partition: i32, sequence: i32, bytes: usize, acks: i16) -> Bytes {
 
 /// The error code and the offset of the next answer.
 fn produced(stream: &mut TcpStream) -> (i16, i64) {
-    let frame = talk::frame(stream).expect("an answer in time");
+    let frame = connection::frame(stream).expect("an answer in time");
     let (_, answer) = client::decode_response(0, 9, frame.into()).expect("an answer");
     let Response::Produce(answer) = answer else { panic!("another answer") };
     let partition = &answer.responses[0].partition_responses[0];
@@ -73,7 +75,7 @@ fn writers_that_outrun_the_journal_keep_their_order_are_refused_nothing_and_outl
         std::thread::scope(|scope| {
             for partition in 0..PARTITIONS {
                 scope.spawn(move || {
-                    let mut stream = talk::plain(address);
+                    let mut stream = connection::plain(address);
                     for sequence in 0..SENT {
                         let bytes = if sequence % (partition + 1) == 0 { SMALL } else { LARGE };
                         stream.write_all(&produce(partition, sequence, bytes, -1)).expect("sent");
@@ -85,7 +87,7 @@ fn writers_that_outrun_the_journal_keep_their_order_are_refused_nothing_and_outl
             }
         });
         broker.crash();
-        let mut stream = talk::plain(address);
+        let mut stream = connection::plain(address);
         for partition in 0..PARTITIONS {
             stream.write_all(&produce(partition, SENT, LARGE, -1)).expect("sent");
             assert_eq!(produced(&mut stream), (0, SENT.into()), "{durability}");
@@ -99,12 +101,12 @@ fn what_wants_no_answer_is_stored_although_its_sender_hangs_up_at_once() {
     for partition in 0..PARTITIONS {
         let bytes = |sequence| if sequence < 30 { LARGE } else { SMALL };
         let all: Vec<_> = (0..60).map(|at| produce(partition, at, bytes(at), 0)).collect();
-        let mut stream = talk::plain(&broker.bootstrap());
+        let mut stream = connection::plain(&broker.bootstrap());
         stream.write_all(&all.concat()).expect("sent");
         stream.shutdown(Shutdown::Write).expect("hung up");
         assert_eq!(stream.read(&mut [0]).expect("the broker hangs up too"), 0);
         // The node learns of the end a moment later.
-        let mut stream = talk::plain(&broker.bootstrap());
+        let mut stream = connection::plain(&broker.bootstrap());
         let follows = (0..100).any(|_| {
             stream.write_all(&produce(partition, 60, LARGE, -1)).expect("sent");
             produced(&mut stream) == (0, 60)

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use verdict_bench::cluster::Members;
+use verdict_bench::{Bench, Target, core_only};
+use verdict_torture::local_cluster::{MEMBERS, Plan, unless_interrupted};
 
 use super::{EXIT_CONFIG, EXIT_FAILURE, Failure, entropy, entry};
-use crate::bench::members::Members;
-use crate::bench::{Bench, Target, alone};
-use crate::crowd::{MEMBERS, Plan, unless_interrupted};
 
 /// Most brokers that are compared.
 const BENCH_TARGETS_MAX: usize = 2;
@@ -18,7 +18,7 @@ const BENCH_SECONDS_MAX: f64 = 3_600.0;
 #[derive(Debug, Args)]
 pub(super) struct Options {
     /// Address of a broker; given twice, both take turns and their ratios are told
-    #[arg(long, value_name = "HOST:PORT", required_unless_present_any = ["members", "core"])]
+    #[arg(long, value_name = "HOST:PORT", required_unless_present_any = ["brokers", "core"])]
     bootstrap: Vec<String>,
     /// How one gets in: a client's properties, as Apache Kafka's tools take them
     #[arg(long, value_name = "FILE")]
@@ -37,13 +37,14 @@ pub(super) struct Options {
     workloads: regex::Regex,
     /// Measure the core alone instead, on one thread, without sockets or a disk
     #[arg(long, conflicts_with_all = ["bootstrap", "command_config", "pid"])]
-    #[arg(conflicts_with_all = ["members", "bucket", "delays_ms", "set"])]
+    #[arg(conflicts_with_all = ["brokers", "bucket", "delays_ms", "set"])]
     core: bool,
     /// Measure clusters of its own with so many members instead; the workloads are commits, idle,
     /// records and handover
-    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(MEMBERS))]
+    #[arg(long, alias = "members", value_name = "N")]
+    #[arg(value_parser = value_parser!(u16).range(MEMBERS))]
     #[arg(conflicts_with_all = ["bootstrap", "command_config", "pid", "rounds"])]
-    members: Option<u16>,
+    brokers: Option<u16>,
     /// Their bucket. It gets new folders trial-..., which stay [default: a temporary folder]
     #[arg(long, value_name = "BUCKET", conflicts_with = "bootstrap")]
     bucket: Option<String>,
@@ -58,12 +59,12 @@ pub(super) struct Options {
 
 pub(super) fn run(args: Options) -> Result<(), Failure> {
     let round_ms = (args.seconds.clamp(0.01, BENCH_SECONDS_MAX) * 1_000.0) as u64;
-    if let Some(members) = args.members {
+    if let Some(members) = args.brokers {
         return of_members(args, members, Duration::from_millis(round_ms));
     }
     if args.core {
         let (round, out) = (Duration::from_millis(round_ms), &mut std::io::stdout());
-        let done = alone::run(&args.workloads, args.rounds, round, out);
+        let done = core_only::run(&args.workloads, args.rounds, round, out);
         return done.map_err(|error| Failure::new(EXIT_FAILURE, error));
     }
     if args.bootstrap.len() > BENCH_TARGETS_MAX {

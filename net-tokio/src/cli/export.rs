@@ -4,9 +4,9 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
+use verdict_migrate::export::{Export, ExportFailure};
 
 use super::{EXIT_DATA_DIR, Failure};
-use crate::export::{Export, ExportFailure};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {

@@ -4,10 +4,10 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
+use verdict_migrate::bucket::{MoveFailure, move_out};
+use verdict_migrate::import::{Import, ImportFailure};
 
 use super::{EXIT_DATA_DIR, EXIT_FAILURE, Failure};
-use crate::import::{Import, ImportFailure};
-use crate::moving::{MoveFailure, move_out};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use tokio::sync::watch;
+use verdict_migrate::mirror::{Mirror, MirrorFailure};
+use verdict_server::server::Phase;
+use verdict_transport::clock::wall_ms;
 
 use super::serve::obey_signals;
 use super::{EXIT_DATA_DIR, EXIT_FAILURE, Failure, entry};
-use crate::clock::wall_ms;
-use crate::mirror::{Mirror, MirrorFailure};
-use crate::serve::Phase;
 
 /// How often progress is told.
 const PROGRESS_EVERY_MS: i64 = 1_000;

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use clap::Args;
 use tokio::sync::watch;
+use verdict_server::config::{Given, Settings};
+use verdict_server::lifecycle::Phase;
+use verdict_testkit::exactly_once_check::{By, Pairing};
+use verdict_testkit::fault_injection::SETTINGS;
+use verdict_testkit::rehearse::{Outcome, Plan, Rehearsal, Report, Schedule};
 
 use super::serve::obey_signals;
 use super::{EXIT_CONFIG, EXIT_FAILURE, Failure};
-use crate::pairing::{By, Pairing};
-use crate::phase::Phase;
-use crate::rehearse::{Outcome, Plan, Rehearsal, Report, Schedule};
-use crate::rig::SETTINGS;
-use crate::settings::{Given, Settings};
 
 /// Exit codes of findings, as the simulator's: a command that failed, one that hung, and one that was not
 /// exactly-once.
@@ -43,8 +43,8 @@ pub(super) struct Options {
     #[arg(long, value_name = "N", default_value_t = 1)]
     jobs: usize,
     /// End after so many findings
-    #[arg(long, value_name = "N", default_value_t = 10)]
-    findings: usize,
+    #[arg(long, alias = "findings", value_name = "N", default_value_t = 10)]
+    violations: usize,
     /// After how long a run is stuck [default: 60s and five times what it takes without faults]
     #[arg(long, value_name = "TIME", value_parser = time)]
     hang: Option<Duration>,
@@ -107,7 +107,7 @@ pub(super) fn run(options: Options) -> Result<(), Failure> {
         jobs: options.jobs.max(1),
         save: options.save,
         seed: options.seed,
-        findings_max: options.findings.max(1),
+        findings_max: options.violations.max(1),
         tell: |line| writeln!(std::io::stderr(), "{line}").unwrap_or(()),
     };
     let runtime =

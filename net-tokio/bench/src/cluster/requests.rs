@@ -1,0 +1,56 @@
+//! The requests of all members to the bucket, read from their metrics.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use verdict_server::metrics::bucket::OPS;
+use verdict_torture::local_cluster::Crowd;
+
+/// Longer than metrics may be old.
+const FRESH_AFTER: Duration = Duration::from_millis(1_100);
+
+#[derive(Clone, Copy)]
+pub(super) struct Requests {
+    /// When they were counted.
+    pub(super) at: Instant,
+    /// In the order of [`OPS`].
+    counts: [f64; OPS.len()],
+    /// The time of all PUTs.
+    puts_ms: f64,
+}
+
+impl Requests {
+    /// Since the members' start.
+    pub(super) async fn of(crowd: &Crowd) -> io::Result<Self> {
+        tokio::time::sleep(FRESH_AFTER).await;
+        let mut metrics = String::new();
+        for member in &crowd.members {
+            metrics += &member.page("/metrics").await?;
+        }
+        let sum = |name: &str, op: &str| -> f64 {
+            let start = format!("verdict_bucket_{name}{{operation=\"{op}\"");
+            let lines = metrics.lines().filter(|line| line.starts_with(&start));
+            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        };
+        let counts = OPS.map(|op| sum("operations_total", op));
+        Ok(Self { at: Instant::now(), counts, puts_ms: sum("operation_time_ms_sum", "create") })
+    }
+
+    pub(super) fn since(self, before: &Self) -> Self {
+        let counts = std::array::from_fn(|op| self.counts[op] - before.counts[op]);
+        Self { counts, puts_ms: self.puts_ms - before.puts_ms, ..self }
+    }
+
+    /// How many PUTs, and the mean time of one in ms; `None` without any.
+    pub(super) fn puts(&self) -> Option<(f64, f64)> {
+        let [puts, ..] = self.counts;
+        (puts > 0.0).then(|| (puts, self.puts_ms / puts))
+    }
+
+    /// By the kinds that stores charge for, each divided by `units`.
+    pub(super) fn per(&self, units: f64) -> String {
+        let [puts, gets, reads, lists, deletes] = self.counts.map(|count| count / units);
+        format!("{puts:.0} PUT, {:.0} GET, {lists:.0} LIST, {deletes:.0} DELETE", gets + reads)
+    }
+}

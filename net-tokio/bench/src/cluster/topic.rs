@@ -1,0 +1,107 @@
+//! The topic that is measured, and who serves its partitions: not who is said to lead them, but who
+//! answers for them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic,
+};
+use kacrab_protocol::generated::{PartitionProduceData, ProduceRequestData, TopicProduceData};
+use tokio::time::{Instant, sleep};
+use verdict_client::{Client, ClientError, Producer, check, unexpected};
+use verdict_core::batch::BatchBuilder;
+use verdict_core::wire::{Request, Response};
+use verdict_torture::local_cluster::{Crowd, Member};
+use verdict_transport::clock;
+
+pub(super) const TOPIC: &str = "bench";
+pub(super) const RECORD_BYTES: usize = 100;
+
+const LIST_OFFSETS_VERSION: i16 = 6;
+const LATEST: i64 = -1;
+/// How long partitions may be without a leader, and how often is asked meanwhile.
+const PATIENCE: Duration = Duration::from_secs(120);
+const PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) async fn connect(member: &Member) -> Result<Client, ClientError> {
+    let mut client = Client::connect(&member.address(), "bench").await?;
+    client.be_patient(PATIENCE);
+    Ok(client)
+}
+
+/// Creates it, and tells for each member which partitions it serves.
+pub(super) async fn create(crowd: &Crowd, partitions: i32) -> Result<Vec<Vec<i32>>, ClientError> {
+    Producer::create_topic(&mut connect(&crowd.members[0]).await?, TOPIC, partitions).await?;
+    until_served(&crowd.members, (0..partitions).collect()).await
+}
+
+/// Waits until each of these partitions is served by one of these members: which by whom.
+pub(super) async fn until_served(
+    members: &[Member],
+    mut missing: Vec<i32>,
+) -> Result<Vec<Vec<i32>>, ClientError> {
+    let began = Instant::now();
+    let mut all = vec![Vec::new(); members.len()];
+    while began.elapsed() < PATIENCE {
+        for (member, own) in members.iter().zip(&mut all) {
+            own.extend(served(member, &missing).await?);
+            own.sort_unstable();
+            missing.retain(|partition| own.binary_search(partition).is_err());
+        }
+        if missing.is_empty() {
+            return Ok(all);
+        }
+        sleep(PAUSE).await;
+    }
+    Err(ClientError::Protocol(format!("nobody serves {} partitions", missing.len())))
+}
+
+async fn served(member: &Member, partitions: &[i32]) -> Result<Vec<i32>, ClientError> {
+    let partitions = partitions.iter().map(|index| {
+        let partition = ListOffsetsPartition::default().with_partition_index(*index);
+        partition.with_current_leader_epoch(-1).with_timestamp(LATEST)
+    });
+    let topic = ListOffsetsTopic::default().with_name(name()).with_partitions(partitions.collect());
+    let request = ListOffsetsRequestData::default().with_replica_id(-1).with_topics(vec![topic]);
+    match connect(member).await?.call(LIST_OFFSETS_VERSION, &Request::ListOffsets(request)).await? {
+        Response::ListOffsets(answer) => {
+            let all = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Ok(all.filter(|one| one.error_code == 0).map(|one| one.partition_index).collect())
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// A Produce of so many records to each of these partitions.
+pub(super) fn produce(partitions: &[i32], records: usize) -> ProduceRequestData {
+    let batch = batch(records);
+    let partitions = partitions.iter().map(|index| {
+        PartitionProduceData::default().with_index(*index).with_records(Some(batch.clone()))
+    });
+    let topic =
+        TopicProduceData::default().with_name(name()).with_partition_data(partitions.collect());
+    ProduceRequestData::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic])
+}
+
+/// Whether all of a Produce was taken.
+pub(super) fn taken(answer: &Response) -> Result<(), ClientError> {
+    let Response::Produce(answer) = answer else { return Err(unexpected(answer)) };
+    let mut all = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    all.try_for_each(|partition| check(partition.error_code))
+}
+
+fn batch(records: usize) -> Bytes {
+    let mut builder = BatchBuilder::new(clock::wall_ms());
+    let mut value = [0; RECORD_BYTES];
+    for _ in 0..records {
+        fastrand::fill(&mut value);
+        builder.push(None, Some(&value), &[]);
+    }
+    builder.build().bytes().clone()
+}
+
+fn name() -> KafkaString {
+    KafkaString::from(TOPIC.to_owned())
+}

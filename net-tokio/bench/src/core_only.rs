@@ -1,0 +1,92 @@
+//! The core alone: how many requests one thread decides in a second, without sockets or a disk.
+//!
+//! Only the time inside the node counts, because connections decode, check and encode beside it. Each
+//! request has a write of the journal to itself, where those of a busy broker share one.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use regex::Regex;
+use verdict_core::config::BrokerConfig;
+use verdict_core::memory::{Files, Machine};
+use verdict_core::time::{Now, Timestamp};
+use verdict_core::wire::{Limits, Request, Response, decode_request};
+
+use super::BenchError;
+use super::produce::all_taken;
+use super::report::median;
+use super::setup::{TRANSACTION, coordinator_request, identity_of, init_request, topic_request};
+use super::transactions::{END_TXN_VERSION, commit_request};
+use crate::connection::LinkError;
+use crate::produce_template::{Load, PRODUCE_VERSION, Template};
+
+const LOAD: Load = Load { records: 1, record_bytes: 100 };
+/// A round ends after so many records: the files are in memory.
+const RECORDS_MAX: u64 = 1_000_000;
+
+/// Name, partitions of a request, and the transactional id if each Produce is committed.
+const WORKLOADS: [(&str, i32, Option<&str>); 4] = [
+    ("produce-100b-x1", 1, None),
+    ("produce-100b-x1-12p", 12, None),
+    ("transactions-1x1p", 1, Some("writer")),
+    ("transactions-1x20p", 20, Some("writer")),
+];
+
+/// Writes a table of medians over so many rounds, of that time at most.
+pub fn run(
+    chosen: &Regex,
+    rounds: u32,
+    time: Duration,
+    out: &mut impl Write,
+) -> Result<(), BenchError> {
+    let names = WORKLOADS.map(|(name, ..)| name);
+    if !names.iter().any(|name| chosen.is_match(name)) {
+        return Err(BenchError::NoWorkload(names.join(", ")));
+    }
+    writeln!(out, "| workload | per second | µs in the core |\n|---|---:|---:|")?;
+    for (name, partitions, id) in WORKLOADS.into_iter().filter(|(name, ..)| chosen.is_match(name)) {
+        let times =
+            (0..rounds.max(1)).map(|_| round(partitions, id, time)).collect::<Result<_, _>>();
+        let (workload, address) = (name.to_owned(), "the core".to_owned());
+        let times = times.map_err(|error| BenchError::Workload { workload, address, error })?;
+        let us = median(times).expect("there was a round");
+        writeln!(out, "| {name} | {:.0} | {us:.2} |", 1e6 / us)?;
+    }
+    Ok(())
+}
+
+/// Microseconds inside a new node for one operation.
+fn round(partitions: i32, id: Option<&str>, time: Duration) -> Result<f64, LinkError> {
+    let now = Now { at: Timestamp(1), wall_ms: verdict_transport::clock::wall_ms() };
+    let node = &mut Machine::start(BrokerConfig::default(), Files::default(), now);
+    call(node, 5, topic_request("alone", partitions))?;
+    if let Some(id) = id {
+        call(node, 4, coordinator_request(id, TRANSACTION))?;
+    }
+    let mut identity = identity_of(call(node, 5, init_request(id))?)?;
+    let mut template = Template::new("alone", &Vec::from_iter(0..partitions), LOAD, id)?;
+    node.meter = Some(|work| {
+        let began = Instant::now();
+        work();
+        u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    });
+    let (began, limits, mut done, mut sequence) = (Instant::now(), Limits::default(), 0, 0);
+    while done == 0 || (began.elapsed() < time && done * template.records() < RECORDS_MAX) {
+        let frame = Bytes::copy_from_slice(&template.frame(0, identity, sequence)[4..]);
+        all_taken(call(node, PRODUCE_VERSION, decode_request(frame, &limits)?.request)?)?;
+        match id {
+            Some(id) => {
+                identity = identity_of(call(node, END_TXN_VERSION, commit_request(id, identity))?)?;
+            }
+            None => sequence = template.next_sequence(sequence),
+        }
+        done += 1;
+    }
+    Ok(node.counted as f64 / 1e3 / done as f64)
+}
+
+fn call(node: &mut Machine, version: i16, request: Request) -> Result<Response, LinkError> {
+    let id = node.send(1, version, request);
+    node.take(id).ok_or(LinkError::Unexpected)
+}

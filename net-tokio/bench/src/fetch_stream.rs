@@ -1,0 +1,203 @@
+//! A Fetch answer that is looked at while it passes: its codes and the headers of its batches. It is
+//! never in memory as a whole, so that the client costs little more than taking the bytes.
+
+use verdict_core::batch::BatchHeader;
+
+use crate::connection::{Link, LinkError, check};
+
+/// The last Fetch version that names topics; the layout below is its.
+pub(super) const FETCH_VERSION: i16 = 12;
+
+/// Bytes of an aborted transaction: producer id and first offset.
+const ABORTED: usize = 16;
+
+/// A frame of which some has passed.
+struct Passing<'l> {
+    link: &'l mut Link,
+    /// Bytes that are to come.
+    left: usize,
+}
+
+/// Reads the next answer to a Fetch, to its end even when it is refused. `see` gets each batch's
+/// header and its partition's index.
+pub(super) fn read_fetched(
+    link: &mut Link,
+    see: impl FnMut(i32, &BatchHeader) -> Result<(), LinkError>,
+) -> Result<(), LinkError> {
+    let left = usize::try_from(i32::from_be_bytes(link.take()?)).unwrap_or(0);
+    let mut frame = Passing { link, left };
+    let result = frame.answer(see);
+    if matches!(result, Ok(()) | Err(LinkError::Refused { .. })) {
+        frame.skip(frame.left)?;
+    }
+    result
+}
+
+impl Passing<'_> {
+    fn answer(
+        &mut self,
+        mut see: impl FnMut(i32, &BatchHeader) -> Result<(), LinkError>,
+    ) -> Result<(), LinkError> {
+        let _correlation_id: [u8; 4] = self.take()?;
+        self.skip_tags()?;
+        let _throttle_time_ms: [u8; 4] = self.take()?;
+        check("Fetch", i16::from_be_bytes(self.take()?))?;
+        let _session_id: [u8; 4] = self.take()?;
+        for _topic in 0..self.length()? {
+            let name = self.length()?;
+            self.skip(name)?;
+            for _partition in 0..self.length()? {
+                self.partition(&mut see)?;
+            }
+            self.skip_tags()?;
+        }
+        Ok(())
+    }
+
+    fn partition(
+        &mut self,
+        see: &mut impl FnMut(i32, &BatchHeader) -> Result<(), LinkError>,
+    ) -> Result<(), LinkError> {
+        let index = i32::from_be_bytes(self.take()?);
+        check("Fetch", i16::from_be_bytes(self.take()?))?;
+        let _high_watermark_last_stable_and_log_start: [u8; 24] = self.take()?;
+        for _aborted in 0..self.length()? {
+            self.skip(ABORTED)?;
+            self.skip_tags()?;
+        }
+        let _preferred_read_replica: [u8; 4] = self.take()?;
+        let mut records = self.length()?;
+        while records >= BatchHeader::LENGTH {
+            let header: [u8; BatchHeader::LENGTH] = self.take()?;
+            let header = BatchHeader::decode(&header).ok_or(LinkError::Unexpected)?;
+            records -= BatchHeader::LENGTH;
+            let payload = header.size().saturating_sub(BatchHeader::LENGTH);
+            // The last batch of Apache Kafka's answers may be cut short.
+            if payload > records {
+                break;
+            }
+            see(index, &header)?;
+            self.skip(payload)?;
+            records -= payload;
+        }
+        self.skip(records)?;
+        self.skip_tags()
+    }
+
+    fn pass(&mut self, count: usize) -> Result<(), LinkError> {
+        self.left = self.left.checked_sub(count).ok_or(LinkError::Unexpected)?;
+        Ok(())
+    }
+
+    fn take<const N: usize>(&mut self) -> Result<[u8; N], LinkError> {
+        self.pass(N)?;
+        self.link.take()
+    }
+
+    fn skip(&mut self, count: usize) -> Result<(), LinkError> {
+        self.pass(count)?;
+        self.link.skip(count)
+    }
+
+    fn varint(&mut self) -> Result<usize, LinkError> {
+        let mut value = 0;
+        for shift in (0..35).step_by(7) {
+            let [byte] = self.take()?;
+            value |= usize::from(byte & 0x7f) << shift;
+            if byte & 0x80 == 0 {
+                return Ok(value);
+            }
+        }
+        Err(LinkError::Unexpected)
+    }
+
+    /// A compact length; null counts as none.
+    fn length(&mut self) -> Result<usize, LinkError> {
+        Ok(self.varint()?.saturating_sub(1))
+    }
+
+    fn skip_tags(&mut self) -> Result<(), LinkError> {
+        for _ in 0..self.varint()? {
+            let _tag = self.varint()?;
+            let size = self.varint()?;
+            self.skip(size)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+
+    use bytes::{Bytes, BytesMut};
+    use kacrab_protocol::KafkaString;
+    use kacrab_protocol::generated::fetch_response::{
+        AbortedTransaction, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData,
+    };
+    use verdict_core::wire::{FetchResponse, Response, encode_response};
+
+    use super::*;
+    use crate::connection::Address;
+    use crate::produce_template::{Load, batch};
+
+    /// Partitions of two topics, one with tags, one cut short as Apache Kafka does.
+    fn answer(error_code: i16) -> Bytes {
+        let large = batch(Load { records: 3, record_bytes: 9_000 }, false);
+        let small = batch(Load { records: 1, record_bytes: 10 }, false);
+        let partition = |partition_index| PartitionData { partition_index, ..Default::default() };
+        let aborted = AbortedTransaction { producer_id: 3, first_offset: 7, ..Default::default() };
+        let tagged = PartitionData {
+            aborted_transactions: Some(vec![aborted; 2]),
+            current_leader: LeaderIdAndEpoch {
+                leader_id: 1,
+                leader_epoch: 2,
+                ..Default::default()
+            },
+            error_code,
+            ..partition(4)
+        };
+        let topic = |name: &str, partitions| FetchableTopicResponse {
+            topic: KafkaString::from(name.to_owned()),
+            partitions,
+            ..Default::default()
+        };
+        let mut response = FetchResponse::default();
+        response.data.responses =
+            vec![topic("a", vec![partition(0), tagged]), topic("bc", vec![partition(2)])];
+        let cut = large.slice(..large.len() - 1);
+        response.records =
+            vec![vec![vec![], vec![large.clone(), small.clone()]], vec![vec![small, large, cut]]];
+        let mut out = BytesMut::new();
+        encode_response(FETCH_VERSION, 1, &Response::Fetch(response), &mut out).expect("encodable");
+        out.freeze()
+    }
+
+    #[test]
+    fn every_whole_batch_is_seen_and_the_next_answer_begins_where_it_should() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a listener");
+        let place = listener.local_addr().expect("its address").to_string();
+        let sending = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("accepted");
+            for code in [0, 6, 0] {
+                stream.write_all(&answer(code)).expect("written");
+            }
+        });
+        let mut link = Link::connect(&Address { place, ..Address::default() }).expect("connected");
+        for refused in [false, true, false] {
+            let mut seen = Vec::new();
+            let result = read_fetched(&mut link, |index, header| {
+                seen.push((index, header.record_count));
+                Ok(())
+            });
+            if refused {
+                assert!(matches!(result, Err(LinkError::Refused { .. })));
+            } else {
+                result.expect("an answer");
+                assert_eq!(seen, [(4, 3), (4, 1), (2, 1), (2, 3)]);
+            }
+        }
+        sending.join().expect("sent");
+    }
+}

@@ -1,0 +1,366 @@
+//! The cluster that is copied: what it is asked, over one connection to each of its brokers.
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::describe_configs_request::{
+    DescribeConfigsRequestData, DescribeConfigsResource,
+};
+use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchRequestData, FetchTopic};
+use kacrab_protocol::generated::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic,
+};
+use kacrab_protocol::generated::{InitProducerIdRequestData, MetadataRequestData};
+use verdict_core::types::{Offset, TopicId, TopicPartition};
+use verdict_core::wire::{ApiVersionsRequest, Request, Response};
+
+use crate::{Client, ClientError, Entry};
+
+/// `ConfigResource.Type` of topics.
+const TOPIC: i8 = 2;
+/// `ConfigSource` of what a topic was given.
+const OF_TOPIC: i8 = 1;
+/// The timestamp that asks for a log's first offset.
+const EARLIEST: i64 = -2;
+/// Bytes of one partition, and of all, in a Fetch.
+const PARTITION_BYTES: i32 = 8 << 20;
+const FETCH_BYTES: i32 = 48 << 20;
+
+/// A partition as the source tells of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Led {
+    /// The id of the partition's topic.
+    pub topic_id: TopicId,
+    /// The broker that leads it; -1 while there is none.
+    pub leader: i32,
+}
+
+/// What the source has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Overview {
+    /// The cluster id from Metadata.
+    pub cluster_id: String,
+    /// Every partition, with its leader.
+    pub partitions: BTreeMap<TopicPartition, Led>,
+}
+
+/// What a Fetch is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// Everything.
+    Uncommitted,
+    /// What is below the last stable offset, with the list of what was aborted.
+    Committed,
+}
+
+/// What a Fetch brought of one partition.
+#[derive(Debug)]
+pub struct Fetched {
+    /// The partition that was fetched.
+    pub topic: TopicPartition,
+    /// The partition's error code, or 0.
+    pub error_code: i16,
+    /// The partition's high watermark.
+    pub high_watermark: Offset,
+    /// The partition's last stable offset.
+    pub last_stable: Offset,
+    /// Producer id and first offset of the aborted transactions in there, if they were asked for.
+    pub aborted: Vec<(i64, Offset)>,
+    /// The record batches as stored in the log.
+    pub batches: Bytes,
+}
+
+impl Overview {
+    /// A partition that nobody leads: what it has cannot be read now.
+    pub fn without_leader(&self) -> Option<&TopicPartition> {
+        self.partitions.iter().find(|(_, led)| led.leader < 0).map(|(topic, _)| topic)
+    }
+}
+
+/// The cluster.
+pub struct Source {
+    bootstrap: String,
+    client_id: &'static str,
+    entry: Entry,
+    brokers: BTreeMap<i32, String>,
+    open: BTreeMap<String, Client>,
+    /// The highest version of each API that all brokers are taken to have.
+    versions: BTreeMap<i16, i16>,
+    /// The finalized feature levels.
+    pub features: BTreeMap<String, i16>,
+}
+
+impl Source {
+    /// Connects; `client_id` is whom brokers see.
+    pub async fn connect(
+        bootstrap: &str,
+        entry: &Entry,
+        client_id: &'static str,
+    ) -> Result<Self, ClientError> {
+        let mut source = Self {
+            bootstrap: bootstrap.to_owned(),
+            client_id,
+            entry: entry.clone(),
+            brokers: BTreeMap::new(),
+            open: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            features: BTreeMap::new(),
+        };
+        let request = Request::ApiVersions(ApiVersionsRequest {
+            client_software_name: KafkaString::from(client_id.to_owned()),
+            client_software_version: KafkaString::from(env!("CARGO_PKG_VERSION").to_owned()),
+            ..ApiVersionsRequest::default()
+        });
+        let answer = match source.call(None, 3, &request).await? {
+            // A broker that lacks version 3 says in version 0 what it has.
+            Response::ApiVersions(answer) | Response::ApiVersionsUnsupported(answer) => answer,
+            other => return Err(unexpected(&other)),
+        };
+        source.versions =
+            answer.api_keys.iter().map(|api| (api.api_key, api.max_version)).collect();
+        source.features = answer
+            .finalized_features
+            .iter()
+            .map(|feature| (feature.name.to_string(), feature.max_version_level))
+            .collect();
+        Ok(source)
+    }
+
+    /// A version that both have, at most the one that is wanted.
+    fn version(&self, request: &Request, wanted: i16) -> i16 {
+        self.versions.get(&(request.api_key() as i16)).copied().unwrap_or(0).min(wanted)
+    }
+
+    /// Asks a broker; the one of the bootstrap address without a number.
+    async fn call(
+        &mut self,
+        broker: Option<i32>,
+        version: i16,
+        request: &Request,
+    ) -> Result<Response, ClientError> {
+        let address =
+            broker.and_then(|id| self.brokers.get(&id)).unwrap_or(&self.bootstrap).clone();
+        let mut client = match self.open.remove(&address) {
+            Some(client) => client,
+            None => Client::connect_by(&self.entry, &address, self.client_id).await?,
+        };
+        // After an error the connection is of no more use, and is not put back.
+        let answer = client.call(version, request).await?;
+        self.open.insert(address, client);
+        Ok(answer)
+    }
+
+    /// All topics and who leads their partitions.
+    pub async fn overview(&mut self) -> Result<Overview, ClientError> {
+        let data = MetadataRequestData::default().with_topics(None);
+        let request = Request::Metadata(data);
+        let version = self.version(&request, 12);
+        let Response::Metadata(answer) = self.call(None, version, &request).await? else {
+            return Err(ClientError::Protocol("no answer to Metadata".to_owned()));
+        };
+        if answer.brokers.is_empty() {
+            // It has just started: its topics would look deleted.
+            return Err(ClientError::Protocol("it does not know its cluster yet".to_owned()));
+        }
+        let cluster_id = answer.cluster_id.map(|id| id.to_string()).unwrap_or_default();
+        self.brokers = answer
+            .brokers
+            .iter()
+            .map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port)))
+            .collect();
+        let mut partitions = BTreeMap::new();
+        for topic in &answer.topics {
+            let Some(name) = topic.name.as_ref().filter(|_| topic.error_code == 0) else {
+                continue;
+            };
+            let name = name.to_string();
+            let topic_id = match TopicId::from(topic.topic_id) {
+                TopicId(0) => id_by_name(&cluster_id, &name),
+                id => id,
+            };
+            for partition in &topic.partitions {
+                let led = Led { topic_id, leader: partition.leader_id };
+                partitions.insert(TopicPartition::new(&*name, partition.partition_index), led);
+            }
+        }
+        Ok(Overview { cluster_id, partitions })
+    }
+
+    /// Fetches from partitions that one broker leads.
+    pub async fn fetch(
+        &mut self,
+        broker: i32,
+        wanted: &[(TopicPartition, Offset)],
+        wait_ms: i32,
+    ) -> Result<Vec<Fetched>, ClientError> {
+        self.fetch_as(broker, wanted, wait_ms, Isolation::Uncommitted).await
+    }
+
+    /// The same, in this isolation.
+    pub async fn fetch_as(
+        &mut self,
+        broker: i32,
+        wanted: &[(TopicPartition, Offset)],
+        wait_ms: i32,
+        isolation: Isolation,
+    ) -> Result<Vec<Fetched>, ClientError> {
+        let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
+        for (topic, offset) in wanted {
+            let partition = FetchPartition::default()
+                .with_partition(topic.partition)
+                .with_current_leader_epoch(-1)
+                .with_fetch_offset(*offset)
+                .with_last_fetched_epoch(-1)
+                .with_log_start_offset(-1)
+                .with_partition_max_bytes(PARTITION_BYTES);
+            topics.entry(topic.topic.as_str()).or_default().push(partition);
+        }
+        let topics = topics.into_iter().map(|(name, partitions)| {
+            let name = KafkaString::from(name.to_owned());
+            FetchTopic::default().with_topic(name).with_partitions(partitions)
+        });
+        let data = FetchRequestData::default()
+            .with_replica_id(-1)
+            .with_max_wait_ms(wait_ms)
+            .with_min_bytes(1)
+            .with_max_bytes(FETCH_BYTES)
+            .with_isolation_level(i8::from(isolation == Isolation::Committed))
+            .with_session_epoch(-1)
+            .with_topics(topics.collect());
+        let request = Request::Fetch(data);
+        // The last version that names topics.
+        let version = self.version(&request, 12);
+        let Response::Fetch(answer) = self.call(Some(broker), version, &request).await? else {
+            return Err(ClientError::Protocol("no answer to Fetch".to_owned()));
+        };
+        let mut fetched = Vec::new();
+        for (topic, records) in answer.data.responses.into_iter().zip(answer.records) {
+            let name = topic.topic.to_string();
+            for (partition, parts) in topic.partitions.into_iter().zip(records) {
+                let mut batches = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
+                parts.iter().for_each(|part| batches.extend_from_slice(part));
+                fetched.push(Fetched {
+                    topic: TopicPartition::new(&*name, partition.partition_index),
+                    error_code: partition.error_code,
+                    high_watermark: partition.high_watermark,
+                    last_stable: partition.last_stable_offset,
+                    aborted: partition
+                        .aborted_transactions
+                        .iter()
+                        .flatten()
+                        .map(|aborted| (aborted.producer_id, aborted.first_offset))
+                        .collect(),
+                    batches: batches.freeze(),
+                });
+            }
+        }
+        Ok(fetched)
+    }
+
+    /// Where a partition's records begin.
+    pub async fn log_start(
+        &mut self,
+        broker: i32,
+        topic: &TopicPartition,
+    ) -> Result<Offset, ClientError> {
+        let partition = ListOffsetsPartition::default()
+            .with_partition_index(topic.partition)
+            .with_current_leader_epoch(-1)
+            .with_timestamp(EARLIEST);
+        let asked = ListOffsetsTopic::default()
+            .with_name(topic.topic.to_kafka())
+            .with_partitions(vec![partition]);
+        let data = ListOffsetsRequestData::default().with_replica_id(-1).with_topics(vec![asked]);
+        let request = Request::ListOffsets(data);
+        let version = self.version(&request, 5);
+        let Response::ListOffsets(answer) = self.call(Some(broker), version, &request).await?
+        else {
+            return Err(ClientError::Protocol("no answer to ListOffsets".to_owned()));
+        };
+        let found = answer.topics.first().and_then(|topic| topic.partitions.first());
+        match found {
+            Some(found) if found.error_code == 0 => Ok(found.offset),
+            Some(found) => Err(ClientError::Refused(found.error_code.into())),
+            None => Err(ClientError::Protocol("ListOffsets without an offset".to_owned())),
+        }
+    }
+
+    /// The settings that a topic was given.
+    pub async fn configs(&mut self, topic: &str) -> Result<BTreeMap<String, String>, ClientError> {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(KafkaString::from(topic.to_owned()))
+            .with_configuration_keys(None);
+        let data = DescribeConfigsRequestData::default().with_resources(vec![resource]);
+        let request = Request::DescribeConfigs(data);
+        let version = self.version(&request, 4);
+        let Response::DescribeConfigs(answer) = self.call(None, version, &request).await? else {
+            return Err(ClientError::Protocol("no answer to DescribeConfigs".to_owned()));
+        };
+        if let Some(refused) = answer.results.iter().find(|result| result.error_code != 0) {
+            return Err(ClientError::Refused(refused.error_code.into()));
+        }
+        let results = answer.results.iter().flat_map(|result| &result.configs);
+        let given = results.filter(|config| config.config_source == OF_TOPIC);
+        Ok(given
+            .filter_map(|config| {
+                Some((config.name.to_string(), config.value.as_ref()?.to_string()))
+            })
+            .collect())
+    }
+
+    /// A producer id that the cluster has just given out.
+    pub async fn producer_id(&mut self) -> Result<i64, ClientError> {
+        let data = InitProducerIdRequestData::default()
+            .with_transactional_id(None)
+            .with_transaction_timeout_ms(1_000)
+            .with_producer_id(-1)
+            .with_producer_epoch(-1);
+        let request = Request::InitProducerId(data);
+        let version = self.version(&request, 4);
+        match self.call(None, version, &request).await? {
+            Response::InitProducerId(answer) if answer.error_code == 0 => Ok(answer.producer_id),
+            Response::InitProducerId(answer) => Err(ClientError::Refused(answer.error_code.into())),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+/// The id of a topic of before Apache Kafka 2.8, which had none: the same each time, as a copy goes on by
+/// it. The 128 bits of FNV-1a.
+fn id_by_name(cluster_id: &str, name: &str) -> TopicId {
+    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
+    let bytes = cluster_id.bytes().chain([0]).chain(name.bytes());
+    TopicId(bytes.fold(BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME)))
+}
+
+fn unexpected(response: &Response) -> ClientError {
+    ClientError::Protocol(format!("an answer of another kind: {:?}", response.api_key()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topics_of_a_cluster_without_ids_get_one_each_that_stays() {
+        let ids = ["a", "b", "ab"].map(|name| id_by_name("cluster", name));
+        assert!(ids[0] != ids[1] && ids[1] != ids[2] && ids[0] != ids[2], "{ids:?}");
+        assert_ne!(id_by_name("cluster", "a"), id_by_name("other", "a"));
+        // As FNV's own tables have it: a copy that was begun earlier goes on by it.
+        assert_eq!(id_by_name("", ""), TopicId(0xd228_cb69_101a_8caf_7891_2b70_4e4a_147f));
+    }
+
+    #[test]
+    fn a_partition_that_nobody_leads_is_found() {
+        let led = |leader| Led { topic_id: TopicId(5), leader };
+        let topics =
+            [(TopicPartition::new("t", 0), led(1)), (TopicPartition::new("t", 1), led(-1))];
+        let mut overview = Overview { cluster_id: String::new(), partitions: topics.into() };
+        assert_eq!(overview.without_leader(), Some(&TopicPartition::new("t", 1)));
+        overview.partitions.remove(&TopicPartition::new("t", 1));
+        assert_eq!(overview.without_leader(), None);
+    }
+}

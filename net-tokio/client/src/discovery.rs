@@ -1,0 +1,85 @@
+//! Asks a broker who leads a partition, or coordinates a transactional id.
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::FindCoordinatorRequestData;
+use kacrab_protocol::generated::metadata_request::{MetadataRequestData, MetadataRequestTopic};
+use verdict_core::wire::{Request, Response};
+use verdict_transport::listeners;
+
+use super::{Client, ClientError, unexpected};
+
+/// The last version of FindCoordinator that has one key.
+pub(super) const FIND_COORDINATOR_VERSION: i16 = 3;
+const METADATA_VERSION: i16 = 9;
+
+/// Whom a request is for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum To {
+    /// The leader of this partition of this topic.
+    Leader(String, i32),
+    /// The coordinator of this transactional id.
+    Coordinator(String),
+}
+
+impl To {
+    pub(crate) fn leader(topic: &str, partition: i32) -> Self {
+        Self::Leader(topic.to_owned(), partition)
+    }
+}
+
+/// A broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Node {
+    pub(super) id: i32,
+    pub(super) address: String,
+}
+
+impl Node {
+    fn new(id: i32, host: &KafkaString, port: i32) -> Option<Self> {
+        let address = listeners::address(&(host.as_str().to_owned(), port.try_into().ok()?));
+        Some(Self { id, address })
+    }
+}
+
+pub(super) fn find_coordinator(transactional_id: &str) -> Request {
+    const TRANSACTION: i8 = 1;
+    Request::FindCoordinator(
+        FindCoordinatorRequestData::default()
+            .with_key(KafkaString::from(transactional_id.to_owned()))
+            .with_key_type(TRANSACTION),
+    )
+}
+
+/// What the broker knows: of a topic all partitions that have a leader.
+pub(super) async fn ask(client: &mut Client, to: &To) -> Result<Vec<(To, Node)>, ClientError> {
+    let id = match to {
+        To::Leader(topic, _) => return leaders(client, topic).await,
+        To::Coordinator(id) => id,
+    };
+    match client.call(FIND_COORDINATOR_VERSION, &find_coordinator(id)).await? {
+        Response::FindCoordinator(found) => {
+            let node = Node::new(found.node_id, &found.host, found.port);
+            let node = node.filter(|_| found.error_code == 0);
+            Ok(node.map(|node| (to.clone(), node)).into_iter().collect())
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+async fn leaders(client: &mut Client, topic: &str) -> Result<Vec<(To, Node)>, ClientError> {
+    let name = KafkaString::from(topic.to_owned());
+    let request = MetadataRequestData::default()
+        .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(name))]))
+        .with_allow_auto_topic_creation(false);
+    let answer = match client.call(METADATA_VERSION, &Request::Metadata(request)).await? {
+        Response::Metadata(answer) => answer,
+        other => return Err(unexpected(&other)),
+    };
+    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let led = partitions.filter_map(|partition| {
+        let broker = answer.brokers.iter().find(|broker| broker.node_id == partition.leader_id)?;
+        let node = Node::new(broker.node_id, &broker.host, broker.port)?;
+        Some((To::leader(topic, partition.partition_index), node))
+    });
+    Ok(led.collect())
+}

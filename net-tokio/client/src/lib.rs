@@ -1,0 +1,300 @@
+//! A raw client of the broker: one connection, one request at a time, no retries of its own.
+//!
+//! For the torture command, the simulated network and tests. It encodes record batches by itself
+//! ([`batch`]), and reads them as the oracles do, so that what it finds is no agreement of the core
+//! with itself.
+
+pub mod batch;
+mod cluster_client;
+pub mod consumer;
+mod discovery;
+mod fetch;
+pub mod history_recorder;
+mod producer;
+#[cfg(not(madsim))]
+mod sasl;
+#[cfg(not(madsim))]
+mod security;
+pub mod workload;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+#[cfg(not(madsim))]
+use futures_util::FutureExt;
+use kacrab_protocol::generated::{ErrorCode, ProduceRequestData};
+#[cfg(not(madsim))]
+use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use verdict_core::wire::{Request, Response, WireError, client};
+use verdict_transport::framing::{FrameError, FrameReader};
+
+pub(crate) use self::cluster_client::Links;
+pub use self::fetch::{Place, end};
+pub use self::producer::{Kind, Producer, Protocol};
+#[cfg(not(madsim))]
+pub use self::sasl::Login;
+#[cfg(not(madsim))]
+pub use self::security::Entry;
+#[cfg(not(madsim))]
+pub use self::security::Greeting;
+
+/// How long a call takes at most, unless more patience is asked for.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Largest answer that is taken.
+const ANSWER_MAX_BYTES: usize = 100 * 1024 * 1024;
+/// How often a request is sent again that the broker said it did not carry out yet.
+const ATTEMPTS_MAX: usize = 500;
+/// Rest between two attempts.
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(20);
+
+const PRODUCE: i16 = 0;
+
+/// Why a call brought no answer, or not the one that was hoped for.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// The connection failed; whether the request was carried out is unknown.
+    #[error("{0}")]
+    Io(#[from] std::io::Error),
+    /// The broker closed the connection; whether the request was carried out is unknown.
+    #[error("the broker closed the connection")]
+    Closed,
+    /// No answer in time; whether the request was carried out is unknown.
+    #[error("no answer in time")]
+    Timeout,
+    /// What came is no frame, or no such answer.
+    #[error("{0}")]
+    Protocol(String),
+    /// The broker refused.
+    #[error("refused with {0:?}")]
+    Refused(ErrorCode),
+}
+
+impl From<FrameError> for ClientError {
+    fn from(error: FrameError) -> Self {
+        match error {
+            FrameError::Io(error) => Self::Io(error),
+            FrameError::Truncated => Self::Closed,
+            FrameError::Length { .. } => Self::Protocol(error.to_string()),
+        }
+    }
+}
+
+impl From<WireError> for ClientError {
+    fn from(error: WireError) -> Self {
+        Self::Protocol(error.to_string())
+    }
+}
+
+/// Turns a code into a result.
+pub fn check(code: i16) -> Result<(), ClientError> {
+    if code == 0 { Ok(()) } else { Err(ClientError::Refused(ErrorCode::from(code))) }
+}
+
+/// Whether the same request may be sent again: it was not carried out, and may be later.
+fn is_for_now(error: &ClientError) -> bool {
+    use ErrorCode::{
+        ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
+        LeaderNotAvailable, NotCoordinator, NotEnoughReplicas, NotLeaderOrFollower,
+        UnknownTopicOrPartition,
+    };
+    matches!(
+        error,
+        ClientError::Refused(
+            ConcurrentTransactions
+                | CoordinatorLoadInProgress
+                | CoordinatorNotAvailable
+                | LeaderNotAvailable
+                | NotCoordinator
+                // What Produce says when the leader does not reach the coordinator.
+                | NotEnoughReplicas
+                | NotLeaderOrFollower
+                | UnknownTopicOrPartition
+        )
+    )
+}
+
+/// What a connection's bytes go through.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// A connection to a broker.
+pub struct Client {
+    stream: Box<dyn Stream>,
+    frames: FrameReader,
+    client_id: String,
+    correlation_id: i32,
+    /// How long a call may take before its outcome counts as unknown.
+    patience: Duration,
+}
+
+impl Client {
+    /// Connects.
+    ///
+    /// # Errors
+    /// When nobody listens, or nothing answers in time.
+    pub async fn connect(address: &str, client_id: &str) -> Result<Self, ClientError> {
+        let stream = tokio::time::timeout(CALL_TIMEOUT, TcpStream::connect(address))
+            .await
+            .map_err(|_| ClientError::Timeout)??;
+        stream.set_nodelay(true)?;
+        Ok(Self::over(Box::new(stream), client_id))
+    }
+
+    /// Connects to a broker that asks for encryption or a login.
+    ///
+    /// # Errors
+    /// As [`Self::connect`], and when it does not let the client in.
+    #[cfg(not(madsim))]
+    pub async fn connect_by(
+        entry: &Entry,
+        address: &str,
+        client_id: &str,
+    ) -> Result<Self, ClientError> {
+        let connect = async {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            entry.encrypt(stream, address).await
+        };
+        let stream = tokio::time::timeout(CALL_TIMEOUT, connect).await;
+        let mut client = Self::over(stream.map_err(|_| ClientError::Timeout)??, client_id);
+        if let Some(login) = &entry.login {
+            let mut greeting = Greeting::begin(login)?;
+            while let Some((version, request)) = greeting.next() {
+                let answer = client.call(version, &request).await?;
+                greeting.take(&answer).map_err(ClientError::Protocol)?;
+            }
+        }
+        Ok(client)
+    }
+
+    fn over(stream: Box<dyn Stream>, client_id: &str) -> Self {
+        Self {
+            stream,
+            frames: FrameReader::new(ANSWER_MAX_BYTES),
+            client_id: client_id.to_owned(),
+            correlation_id: 0,
+            patience: CALL_TIMEOUT,
+        }
+    }
+
+    /// Waits so long for the answers to its next calls.
+    #[cfg(not(madsim))]
+    pub const fn be_patient(&mut self, patience: Duration) {
+        self.patience = patience;
+    }
+
+    /// Whether nothing has come since the last answer, not even the connection's end.
+    #[cfg(not(madsim))]
+    pub fn is_quiet(&mut self) -> bool {
+        let mut one = [0];
+        self.stream.read(&mut one).now_or_never().is_none()
+    }
+
+    /// Sends a request and waits for its answer.
+    ///
+    /// # Errors
+    /// After any of them the connection is of no more use.
+    pub async fn call(&mut self, version: i16, request: &Request) -> Result<Response, ClientError> {
+        self.correlation_id += 1;
+        let id = Some(self.client_id.as_str());
+        let frame = client::encode_request(request, version, self.correlation_id, id)?;
+        self.exchange(request.api_key() as i16, version, frame).await
+    }
+
+    /// Sends a Produce with these very record bytes.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub async fn produce(
+        &mut self,
+        version: i16,
+        data: &ProduceRequestData,
+    ) -> Result<Response, ClientError> {
+        self.correlation_id += 1;
+        let id = Some(self.client_id.as_str());
+        let frame = client::encode_produce(data, version, self.correlation_id, id)?;
+        self.exchange(PRODUCE, version, frame).await
+    }
+
+    /// Sends several Produces, one right behind the other, and reads their answers in that order. After
+    /// an error nothing more is read: it is the last element then.
+    ///
+    /// # Errors
+    /// Each as [`Self::call`].
+    pub async fn produce_in_row(
+        &mut self,
+        version: i16,
+        all: &[ProduceRequestData],
+    ) -> Vec<Result<Response, ClientError>> {
+        let first = self.correlation_id;
+        let mut frames = Vec::new();
+        for data in all {
+            self.correlation_id += 1;
+            let id = Some(self.client_id.as_str());
+            match client::encode_produce(data, version, self.correlation_id, id) {
+                Ok(frame) => frames.extend_from_slice(&frame),
+                Err(error) => return vec![Err(error.into())],
+            }
+        }
+        let mut answers = Vec::new();
+        if let Err(error) = self.stream.write_all(&frames).await {
+            return vec![Err(error.into())];
+        }
+        for correlation_id in (first + 1..).take(all.len()) {
+            let answer = tokio::time::timeout(self.patience, self.answer()).await;
+            let answer = answer.unwrap_or(Err(ClientError::Timeout));
+            let answer =
+                answer.and_then(|answer| decoded(PRODUCE, version, answer, correlation_id));
+            let is_last = answer.is_err();
+            answers.push(answer);
+            if is_last {
+                break;
+            }
+        }
+        answers
+    }
+
+    /// Sends one frame, its length included, and reads the answer to it.
+    async fn exchange(
+        &mut self,
+        api_key: i16,
+        version: i16,
+        frame: Bytes,
+    ) -> Result<Response, ClientError> {
+        let answer = tokio::time::timeout(self.patience, self.round_trip(&frame)).await;
+        let answer = answer.map_err(|_| ClientError::Timeout)??;
+        decoded(api_key, version, answer, self.correlation_id)
+    }
+
+    async fn round_trip(&mut self, frame: &[u8]) -> Result<Bytes, ClientError> {
+        self.stream.write_all(frame).await?;
+        self.stream.flush().await?;
+        self.answer().await
+    }
+
+    async fn answer(&mut self) -> Result<Bytes, ClientError> {
+        let length = self.frames.length(&mut self.stream).await?.ok_or(ClientError::Closed)?;
+        Ok(self.frames.body(&mut self.stream, length).await?)
+    }
+}
+
+/// The answer to a request, which has this number.
+fn decoded(
+    api_key: i16,
+    version: i16,
+    answer: Bytes,
+    correlation_id: i32,
+) -> Result<Response, ClientError> {
+    let (answered, response) = client::decode_response(api_key, version, answer)?;
+    if answered != correlation_id {
+        return Err(ClientError::Protocol("an answer to another request".to_owned()));
+    }
+    Ok(response)
+}
+
+/// The answer was of another kind than the request.
+pub fn unexpected(response: &Response) -> ClientError {
+    ClientError::Protocol(format!("an answer of another kind: {:?}", response.api_key()))
+}

@@ -1,0 +1,135 @@
+//! How a client gets in: what Apache Kafka's tools take as `--command-config`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::{SaslAuthenticateRequestData, SaslHandshakeRequestData};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use verdict_core::config::{decode, load};
+use verdict_core::wire::{Request, Response};
+use verdict_transport::config_error::Refusal;
+use verdict_transport::listeners::{Protocol, host_and_port};
+use verdict_transport::properties::Properties;
+use verdict_transport::tls;
+
+use crate::sasl::{Exchange, Login};
+
+const PROTOCOL: &str = "security.protocol";
+
+/// Encryption and login, either or both.
+#[derive(Clone, Default)]
+pub struct Entry {
+    /// The TLS configuration, if the connection is encrypted.
+    pub tls: Option<Arc<ClientConfig>>,
+    /// The SASL credentials, if the client authenticates.
+    pub login: Option<Login>,
+}
+
+impl std::fmt::Debug for Entry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let login = self.login.as_ref().map(Login::mechanism);
+        f.debug_struct("Entry").field("tls", &self.tls.is_some()).field("login", &login).finish()
+    }
+}
+
+/// The requests of a login, one after the other.
+pub struct Greeting {
+    next: Option<(i16, Request)>,
+    first: Vec<u8>,
+    exchange: Option<Exchange>,
+}
+
+impl Greeting {
+    /// Starts a SASL handshake with these credentials.
+    pub fn begin(login: &Login) -> std::io::Result<Self> {
+        let (first, exchange) = login.begin()?;
+        let mechanism = KafkaString::from_static(login.mechanism());
+        let hello = SaslHandshakeRequestData { mechanism, ..Default::default() };
+        let next = Some((1, Request::SaslHandshake(hello)));
+        Ok(Self { next, first, exchange: Some(exchange) })
+    }
+
+    /// The next one, with its version; `None` when the client is in.
+    pub const fn next(&mut self) -> Option<(i16, Request)> {
+        self.next.take()
+    }
+
+    /// Takes the answer to it.
+    pub fn take(&mut self, answer: &Response) -> Result<(), String> {
+        let token = match answer {
+            Response::SaslHandshake(answer) if answer.error_code == 0 => {
+                Some(std::mem::take(&mut self.first))
+            }
+            Response::SaslHandshake(answer) => {
+                let served: Vec<&str> = answer.mechanisms.iter().map(KafkaString::as_str).collect();
+                return Err(format!("the broker has other mechanisms: {}", served.join(", ")));
+            }
+            Response::SaslAuthenticate(answer) if answer.error_code == 0 => {
+                let exchange = self.exchange.take().ok_or("the broker says too much")?;
+                exchange.answer(&answer.auth_bytes)?.map(|(token, exchange)| {
+                    self.exchange = Some(exchange);
+                    token
+                })
+            }
+            Response::SaslAuthenticate(answer) => {
+                let message = answer.error_message.as_ref();
+                return Err(message.map_or("refused", |message| message.as_str()).to_owned());
+            }
+            _ => return Err("an answer of another kind".to_owned()),
+        };
+        self.next = token.map(|token| {
+            let token =
+                SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
+            (2, Request::SaslAuthenticate(token))
+        });
+        Ok(())
+    }
+}
+
+impl Entry {
+    /// Encrypts a connection to an address, if it is to be.
+    pub(super) async fn encrypt(
+        &self,
+        stream: TcpStream,
+        address: &str,
+    ) -> std::io::Result<Box<dyn super::Stream>> {
+        let Some(config) = &self.tls else { return Ok(Box::new(stream)) };
+        let (host, _) = host_and_port(address).map_err(std::io::Error::other)?;
+        let name = ServerName::try_from(host);
+        let name = name.map_err(std::io::Error::other)?;
+        Ok(Box::new(TlsConnector::from(Arc::clone(config)).connect(name, stream).await?))
+    }
+
+    /// Reads a client's properties. What is not about getting in is passed over.
+    ///
+    /// # Errors
+    /// What cannot be read or used.
+    pub fn read(file: &Path) -> Result<Self, String> {
+        let text = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let mut properties = Properties::default();
+        for entry in load(&decode(&text)) {
+            let entry = entry.map_err(|error| format!("{}: {error}", file.display()))?;
+            properties.note(&entry.name, &entry.value);
+        }
+        Self::of(&properties).map_err(|refusal| format!("{}: {refusal}", file.display()))
+    }
+
+    fn of(properties: &Properties) -> Result<Self, Refusal> {
+        let scope = properties.of_listener("client");
+        let name = scope.get(PROTOCOL).unwrap_or("PLAINTEXT").to_uppercase();
+        let protocol = Protocol::read(&name).ok_or_else(|| {
+            scope.refuse(
+                PROTOCOL,
+                format!("`{name}` is none of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL"),
+            )
+        })?;
+        Ok(Self {
+            tls: protocol.is_encrypted().then(|| tls::client(&scope)).transpose()?,
+            login: protocol.has_sasl().then(|| Login::read(&scope)).transpose()?,
+        })
+    }
+}

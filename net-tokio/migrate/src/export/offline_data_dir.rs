@@ -1,0 +1,57 @@
+//! A data directory that its broker has stopped on, to be read as a whole.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use bytes::Bytes;
+use verdict_core::store::export::{ExportedFile, ExportedLog, JOURNAL_FILES, logs};
+use verdict_core::store::import::CHECKPOINT_FILES;
+use verdict_core::types::METADATA_TOPIC;
+use verdict_server::storage::DataDir;
+
+use super::ExportFailure;
+use crate::import::{ImportFailure, Metadata};
+
+/// Such a directory. Nobody serves it as long as this value lives.
+pub(crate) struct Stopped {
+    pub(crate) metadata: Metadata,
+    /// Those of all partitions.
+    pub(crate) logs: Vec<ExportedLog>,
+    /// The highest epoch that any was led at.
+    pub(crate) leader_epoch: i32,
+    _dir: DataDir,
+}
+
+impl Stopped {
+    /// Locks a directory of ours, and reads what it says of itself.
+    pub(crate) fn open(root: &Path) -> Result<Self, ExportFailure> {
+        let dir = DataDir::open(root)?;
+        let mut logs = logs_of(root)?;
+        if let Some(damaged) = logs.iter().find(|log| log.is_damaged) {
+            return Err(ExportFailure::Damaged(damaged.topic.to_string()));
+        }
+        let leader_epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(0);
+        logs.retain(|log| log.topic.topic.as_str() != METADATA_TOPIC);
+        let metadata = Metadata::of_ours(&root.join(format!("{METADATA_TOPIC}-0")))?;
+        Ok(Self { metadata, logs, leader_epoch, _dir: dir })
+    }
+}
+
+fn logs_of(root: &Path) -> Result<Vec<ExportedLog>, ExportFailure> {
+    let read = |name: &str| match fs::read(root.join(name)) {
+        Ok(bytes) => Ok(Bytes::from(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
+        Err(error) => Err(ImportFailure::io(&root.join(name))(error)),
+    };
+    let checkpoints: Vec<Bytes> =
+        CHECKPOINT_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
+    let journals = JOURNAL_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
+    logs(&checkpoints, journals)
+        .map_err(|error| ExportFailure::NotWhole { path: root.to_owned(), error })
+}
+
+/// Where a log's file is: a cleaning may have given it its name by now.
+pub(crate) fn source_of(folder: &Path, file: &ExportedFile) -> PathBuf {
+    let source = folder.join(&file.source);
+    if source.exists() { source } else { folder.join(&file.target) }
+}

@@ -1,0 +1,255 @@
+//! What people are told: how far an import is, and what came of it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{IsTerminal, Write};
+use std::path::Path;
+
+use verdict_core::batch;
+use verdict_core::group::summary::GroupSummary;
+use verdict_core::store::import::{ImportedLog, folder_name, log_name};
+use verdict_core::txn::summary::TxnSummary;
+use verdict_core::types::{
+    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, TRANSACTION_STATE_TOPIC, TopicPartition,
+};
+use verdict_transport::clock::wall_ms;
+
+use super::batches::FileBatches;
+use super::error::ImportFailure;
+use super::metadata::Metadata;
+use super::source::KafkaDir;
+use super::transfer::Way;
+use super::{Found, Missing};
+
+/// How often progress is told.
+const PROGRESS_EVERY_MS: i64 = 1_000;
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// How far an import is.
+pub(crate) struct Progress {
+    logs: usize,
+    done: usize,
+    bytes: BTreeMap<&'static str, u64>,
+    told_ms: i64,
+}
+
+impl Progress {
+    pub(crate) fn new(logs: usize) -> Self {
+        Self { logs, done: 0, bytes: BTreeMap::new(), told_ms: wall_ms() }
+    }
+
+    pub(crate) fn add(&mut self, bytes: u64, way: Way) {
+        *self.bytes.entry(way.name()).or_default() += bytes;
+        if wall_ms() - self.told_ms >= PROGRESS_EVERY_MS {
+            self.tell();
+        }
+    }
+
+    pub(crate) fn next_log(&mut self) {
+        self.done += 1;
+        if self.done == self.logs {
+            self.tell();
+        }
+    }
+
+    fn tell(&mut self) {
+        self.told_ms = wall_ms();
+        let ways: Vec<String> = self
+            .bytes
+            .iter()
+            .map(|(way, bytes)| format!("{:.1} MiB {way}", *bytes as f64 / MIB))
+            .collect();
+        let mut stderr = std::io::stderr();
+        let line = format!("{} of {} partitions: {}", self.done, self.logs, ways.join(", "));
+        // A terminal has one line that changes; a file has them all.
+        let end = if stderr.is_terminal() && self.done < self.logs { "\r" } else { "\n" };
+        write!(stderr, "{line}{end}").unwrap_or(());
+    }
+}
+
+/// Ascending numbers as people write them: `0-4, 7`.
+fn ranges(numbers: &[i32]) -> String {
+    let follows = |pair: &i32, next: &i32| pair.checked_add(1) == Some(*next);
+    let parts = numbers.chunk_by(follows).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        one => one.iter().map(i32::to_string).collect(),
+    });
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+/// A topic of the target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct TopicCount {
+    partitions: u32,
+    offsets: i64,
+    bytes: u64,
+    /// Records that both have, when they were compared.
+    same: Option<u64>,
+}
+
+/// What came of an import.
+#[derive(Debug, Default)]
+pub struct Report {
+    topics: BTreeMap<String, TopicCount>,
+    groups: GroupSummary,
+    transactions: TxnSummary,
+    /// What to do, or to know.
+    notes: Vec<String>,
+    /// Differences that a comparison found.
+    differences: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn new(metadata: &Metadata, dirs: &[KafkaDir], missing: &[Missing]) -> Self {
+        let mut notes = Vec::new();
+        if !metadata.kafka.unenforced().is_empty() {
+            notes.push(format!(
+                "not enforced by this release, and kept for the way back: {}",
+                metadata.kafka.unenforced()
+            ));
+        }
+        let mut without: BTreeMap<(bool, &str, &[i32]), Vec<i32>> = BTreeMap::new();
+        for missing in missing {
+            let key = (missing.is_lost, missing.topic.topic.as_str(), &*missing.nodes);
+            without.entry(key).or_default().push(missing.topic.partition);
+        }
+        for ((is_lost, topic, nodes), partitions) in without {
+            let then = if is_lost { "not served" } else { "begin empty" };
+            notes.push(format!(
+                "{topic}: no folder has partition {} of nodes {nodes:?}: {then}",
+                ranges(&partitions)
+            ));
+        }
+        let topics = metadata.kafka.topics();
+        let by_name: BTreeMap<_, _> = topics.iter().map(|(id, it)| (&it.name, (id, it))).collect();
+        for it in topics.values() {
+            if it.configs.get("remote.storage.enable").is_some_and(|value| &**value == "true") {
+                notes.push(format!(
+                    "{}: records that are in remote storage alone stay there",
+                    it.name.as_str()
+                ));
+            }
+        }
+        for dir in dirs {
+            for (topic, id) in &dir.partitions {
+                let is_known = by_name.get(&topic.topic).is_some_and(|(known, it)| {
+                    it.partitions.contains_key(&topic.partition)
+                        && id.is_none_or(|id| id == **known)
+                });
+                if !is_known && topic.topic.as_str() != METADATA_TOPIC {
+                    let folder = dir.root.join(folder_name(topic));
+                    notes.push(format!("{} is of no topic and stays behind", folder.display()));
+                }
+            }
+            // The folder of a metadata log alone is never said to be closed.
+            let has_topics = dir.partitions.keys().any(|it| it.topic.as_str() != METADATA_TOPIC);
+            if !dir.stopped_cleanly && has_topics {
+                notes.push(format!(
+                    "{} was not stopped cleanly: each log ends before its first torn batch",
+                    dir.root.display()
+                ));
+            }
+        }
+        Self { notes, ..Self::default() }
+    }
+
+    /// Names the partitions whose last leader is none of the nodes whose folders were given.
+    pub(super) fn led_elsewhere(&mut self, found: &[Found<'_>]) {
+        let mut led: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
+        for it in found.iter().filter(|it| it.leader >= 0 && !it.is_leaders()) {
+            let key = (it.topic.topic.as_str(), it.leader);
+            led.entry(key).or_default().push(it.topic.partition);
+        }
+        for ((topic, leader), partitions) in led {
+            self.notes.push(format!(
+                "{topic}: node {leader} led partition {} last, and its folder was not given: the last \
+                 records may be missing",
+                ranges(&partitions)
+            ));
+        }
+    }
+
+    /// Counts a log; of the coordinators' logs also what is in them.
+    pub(crate) fn add(&mut self, root: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
+        let count = self.topics.entry(log.topic.topic.as_str().to_owned()).or_default();
+        count.partitions += 1;
+        count.offsets += log.log_end - log.log_start;
+        count.bytes += log.segments.iter().map(|segment| segment.size).sum::<u64>();
+        let name = log.topic.topic.as_str();
+        if ![CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&name) {
+            return Ok(());
+        }
+        let folder = root.join(folder_name(&log.topic));
+        for segment in &log.segments {
+            for batch in FileBatches::open(&folder.join(log_name(segment.base)))? {
+                let batch = match batch {
+                    Err(ImportFailure::Damaged { position, .. }) if position >= segment.size => {
+                        break;
+                    }
+                    batch => batch?,
+                };
+                if batch.header().is_control() {
+                    continue;
+                }
+                for record in batch::records(&batch).flatten() {
+                    let Some(key) = &record.key else { continue };
+                    if name == CONSUMER_OFFSETS_TOPIC {
+                        self.groups.replay(key, record.value.as_ref());
+                    } else {
+                        self.transactions.replay(key, record.value.as_ref());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes how many records of a partition are the same, and what is not.
+    pub(super) fn compared(&mut self, topic: &TopicPartition, same: u64, more: Option<String>) {
+        let count = self.topics.entry(topic.topic.as_str().to_owned()).or_default();
+        *count.same.get_or_insert(0) += same;
+        self.differences.extend(more.map(|more| format!("{topic}: {more}")));
+    }
+
+    /// Whether a comparison found a difference.
+    #[must_use]
+    pub const fn differs(&self) -> bool {
+        !self.differences.is_empty()
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = self.topics.keys().map(String::len).max().unwrap_or(0).max(5);
+        if self.topics.values().any(|count| count.partitions > 0) {
+            writeln!(f, "{:width$}  partitions  offsets  MiB", "topic")?;
+            for (name, count) in &self.topics {
+                let mib = count.bytes as f64 / MIB;
+                let (partitions, offsets) = (count.partitions, count.offsets);
+                writeln!(f, "{name:width$}  {partitions:>10}  {offsets:>7}  {mib:.1}")?;
+            }
+        }
+        write!(f, "{}{}", self.groups, self.transactions)?;
+        for (name, same) in self.topics.iter().filter_map(|(name, it)| Some((name, it.same?))) {
+            writeln!(f, "{name}: {same} records compared and the same")?;
+        }
+        for difference in &self.differences {
+            writeln!(f, "differs: {difference}")?;
+        }
+        for note in &self.notes {
+            writeln!(f, "note: {note}")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_are_told_in_ranges() {
+        assert_eq!(ranges(&[0, 1, 2, 4, 6, 7]), "0-2, 4, 6-7");
+        assert_eq!(ranges(&[]), "");
+    }
+}

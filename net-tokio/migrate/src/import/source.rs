@@ -1,0 +1,163 @@
+//! One folder of a stopped Apache Kafka's `log.dirs`: what its own small files say.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use verdict_core::store::import::{partition_of, topic_id_of};
+use verdict_core::types::{METADATA_TOPIC, Offset, TopicId, TopicPartition};
+use verdict_server::storage::{LockKind, is_verdicts, kafkas_lock};
+
+use super::error::ImportFailure;
+
+/// Offsets by partition, as a checkpoint file has them.
+type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// A folder of Apache Kafka's, which nobody writes to as long as this value lives.
+#[derive(Debug)]
+pub(super) struct KafkaDir {
+    pub(super) root: PathBuf,
+    pub(super) node_id: Option<i32>,
+    pub(super) cluster_id: Option<String>,
+    /// Whose topics ZooKeeper has.
+    pub(super) is_zookeepers: bool,
+    pub(super) stopped_cleanly: bool,
+    pub(super) log_starts: Offsets,
+    pub(super) recovery_points: Offsets,
+    pub(super) clean_ends: Offsets,
+    high_watermarks: Offsets,
+    /// Folders of partitions.
+    pub(super) partitions: BTreeMap<TopicPartition, Option<TopicId>>,
+    /// Held, not read.
+    _lock: Option<File>,
+}
+
+impl KafkaDir {
+    pub(super) fn open(root: &Path) -> Result<Self, ImportFailure> {
+        let root = &root.canonicalize().map_err(ImportFailure::io(root))?;
+        if is_verdicts(root) {
+            return Err(ImportFailure::Ours(root.clone()));
+        }
+        let lock = lock(root)?;
+        let mut partitions = BTreeMap::new();
+        for entry in fs::read_dir(root).map_err(ImportFailure::io(root))? {
+            let entry = entry.map_err(ImportFailure::io(root))?;
+            let name = entry.file_name();
+            if let Some(topic) = name.to_str().and_then(partition_of)
+                && entry.path().is_dir()
+            {
+                let text = read(&entry.path().join("partition.metadata"))?;
+                partitions.insert(topic, text.and_then(|text| topic_id_of(&text)));
+            }
+        }
+        let words = read(&root.join("meta.properties"))?;
+        if words.is_none() && partitions.is_empty() {
+            return Err(ImportFailure::NotKafkas(root.clone()));
+        }
+        let words = words.map(|text| String::from_utf8_lossy(&text).into_owned());
+        let word = |key: &str| {
+            let mut lines = words.iter().flat_map(|text| text.lines());
+            lines.find_map(|line| line.split_once('=').filter(|(name, _)| name.trim() == key))
+        };
+        let word = |key: &str| word(key).map(|(_, value)| value.trim().to_owned());
+        let node_id = word("node.id").or_else(|| word("broker.id"));
+        Ok(Self {
+            node_id: node_id.and_then(|id| id.parse().ok()),
+            cluster_id: word("cluster.id"),
+            is_zookeepers: word("version").is_some_and(|version| version == "0"),
+            stopped_cleanly: root.join(".kafka_cleanshutdown").exists(),
+            log_starts: offsets(&root.join("log-start-offset-checkpoint"))?,
+            recovery_points: offsets(&root.join("recovery-point-offset-checkpoint"))?,
+            clean_ends: offsets(&root.join("cleaner-offset-checkpoint"))?,
+            // Without it more is copied and less linked.
+            high_watermarks: offsets(&root.join("replication-offset-checkpoint"))
+                .unwrap_or_default(),
+            partitions,
+            root: root.clone(),
+            _lock: lock,
+        })
+    }
+
+    /// Whether a partition's log is here. A folder of that name may be of an older topic.
+    pub(super) fn holds(&self, topic: &TopicPartition, id: TopicId) -> bool {
+        self.partitions.get(topic).is_some_and(|known| known.is_none_or(|known| known == id))
+    }
+
+    /// Whether Apache Kafka never writes to a segment again that ends here: it may cut what not all
+    /// replicas have when it starts, and after any but a clean stop what is torn.
+    pub(super) fn is_settled(&self, topic: &TopicPartition, end: Offset) -> bool {
+        self.stopped_cleanly && self.high_watermarks.get(topic).is_some_and(|mark| end <= *mark)
+    }
+
+    pub(super) fn metadata_folder(&self) -> Option<PathBuf> {
+        let has = self.partitions.keys().any(|topic| topic.topic.as_str() == METADATA_TOPIC);
+        has.then(|| self.root.join(format!("{METADATA_TOPIC}-0")))
+    }
+}
+
+/// Keeps an Apache Kafka from starting on a folder. One that cannot be written to may have no lock
+/// file, and then no broker either.
+fn lock(root: &Path) -> Result<Option<File>, ImportFailure> {
+    let path = root.join(".lock");
+    let file = match File::open(&path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(ImportFailure::Io { path, error }),
+    };
+    match kafkas_lock(&file, LockKind::Shared) {
+        Ok(true) => Ok(Some(file)),
+        Ok(false) => Err(ImportFailure::InUse(root.to_owned())),
+        Err(error) => Err(ImportFailure::Io { path, error }),
+    }
+}
+
+/// A small file, when it is there.
+fn read(path: &Path) -> Result<Option<Vec<u8>>, ImportFailure> {
+    match fs::read(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(ImportFailure::Io { path: path.to_owned(), error }),
+    }
+}
+
+/// A checkpoint file: a version, how many lines follow, then `topic partition offset` in each.
+fn offsets(path: &Path) -> Result<Offsets, ImportFailure> {
+    let Some(text) = read(path)? else { return Ok(Offsets::new()) };
+    parse_offsets(&text).ok_or_else(|| ImportFailure::Checkpoint(path.to_owned()))
+}
+
+/// An empty file is one that was made and never written.
+fn parse_offsets(text: &[u8]) -> Option<Offsets> {
+    if text.is_empty() {
+        return Some(Offsets::new());
+    }
+    let mut lines = std::str::from_utf8(text).ok()?.lines();
+    if lines.next()?.trim() != "0" {
+        return None;
+    }
+    let count: usize = lines.next()?.trim().parse().ok()?;
+    let mut offsets = Offsets::new();
+    for line in lines.filter(|line| !line.trim().is_empty()) {
+        let mut fields = line.split_whitespace();
+        let topic = TopicPartition::new(fields.next()?, fields.next()?.parse().ok()?);
+        offsets.insert(topic, fields.next()?.parse().ok()?);
+    }
+    (offsets.len() == count).then_some(offsets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_file_is_believed_only_when_it_is_whole() {
+        let one = parse_offsets(b"0\n1\na-b 3 42\n").expect("whole");
+        assert_eq!(one.get(&TopicPartition::new("a-b", 3)), Some(&42));
+        assert_eq!(parse_offsets(b"0\n0\n"), Some(Offsets::new()));
+        assert_eq!(parse_offsets(b""), Some(Offsets::new()));
+        for cut in [&b"0\n"[..], b"0\n2\na 0 1\n", b"1\n0\n", b"0\n1\na 0\n", b"0\n1\na 0 x\n"] {
+            assert_eq!(parse_offsets(cut), None, "{cut:?}");
+        }
+    }
+}

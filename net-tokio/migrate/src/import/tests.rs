@@ -1,0 +1,180 @@
+//! What an import refuses, and that it touches nothing then.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use verdict_core::batch::BatchBuilder;
+use verdict_core::meta::import::KafkaMetadata;
+use verdict_core::meta::records::{MetaRecord, PartitionRecord};
+use verdict_core::store::import::log_name;
+use verdict_core::types::{Offset, TopicId};
+use verdict_server::storage::UNFINISHED_IMPORT;
+
+use super::*;
+
+/// A folder of Apache Kafka's with these files in it.
+fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    for (name, text) in files {
+        let path = dir.path().join(name);
+        fs::create_dir_all(path.parent().expect("a folder")).expect("created");
+        fs::write(path, text).expect("written");
+    }
+    dir
+}
+
+fn import(sources: &[&Path], target: &Path) -> Result<Report, ImportFailure> {
+    let sources = sources.iter().map(|source| source.to_path_buf()).collect();
+    let target = target.to_path_buf();
+    Import { sources, target, allows_missing: false, check: false }.run()
+}
+
+fn names(dir: &Path) -> Vec<PathBuf> {
+    let mut names: Vec<PathBuf> =
+        fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("one").path()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn folders_that_do_not_say_their_topics_are_refused_by_name() {
+    let log = ("a-0/00000000000000000000.log", "");
+    for (files, reason) in [
+        (&[][..], "no data directory of Apache Kafka"),
+        (&[("meta.properties", "version=1\nnode.id=1"), log], "metadata.log.dir"),
+        (&[("meta.properties", "version=0\nbroker.id=1"), log], "ZooKeeper"),
+        (&[("verdict-checkpoint", ""), log], "verdict serve"),
+        (
+            &[("recovery-point-offset-checkpoint", "0\n2\n"), log],
+            "start and stop Apache Kafka once",
+        ),
+    ] {
+        let kafkas = folder(files);
+        let before = names(kafkas.path());
+        let target = tempfile::tempdir().expect("a temporary directory");
+        let refused = import(&[kafkas.path()], target.path()).expect_err("refused").to_string();
+        assert!(refused.contains(reason), "{refused}");
+        assert_eq!(names(kafkas.path()), before);
+        assert_eq!(names(target.path()), Vec::<PathBuf>::new());
+    }
+}
+
+#[test]
+fn folders_of_two_clusters_do_not_become_one() {
+    let [one, other] = ["one", "other"]
+        .map(|id| folder(&[("meta.properties", &format!("version=1\ncluster.id={id}"))]));
+    let target = tempfile::tempdir().expect("a temporary directory");
+    let refused = import(&[one.path(), other.path()], target.path());
+    assert!(matches!(refused, Err(ImportFailure::TwoClusters(..))), "{refused:?}");
+}
+
+#[test]
+fn a_directory_never_comes_to_be_in_one_that_is_copied() {
+    let kafkas = folder(&[("meta.properties", "version=1")]);
+    let inside = kafkas.path().join("deep/er");
+    let refused = stays_outside(&inside, kafkas.path());
+    assert!(matches!(refused, Err(ImportFailure::Inside(_))), "{refused:?}");
+    assert!(!kafkas.path().join("deep").exists());
+    let beside = kafkas.path().with_extension("beside");
+    assert!(stays_outside(&beside, kafkas.path()).is_ok());
+}
+
+#[test]
+fn a_directory_around_its_source_is_never_begun_anew() {
+    let disk = folder(&[("kafka/meta.properties", "version=1"), (UNFINISHED_IMPORT, "cut off")]);
+    let source = disk.path().join("kafka");
+    let refused = Target::begin(disk.path(), std::slice::from_ref(&source)).err();
+    assert!(matches!(refused, Some(ImportFailure::Around(_))), "{refused:?}");
+    assert!(source.join("meta.properties").exists());
+}
+
+#[test]
+fn a_new_file_system_is_empty_and_an_import_that_was_cut_off_begins_anew() {
+    let disk = folder(&[("lost+found/1", "found")]);
+    drop(Target::begin(disk.path(), &[]).expect("begun"));
+    fs::create_dir(disk.path().join("a-0")).expect("created");
+    let again = Target::begin(disk.path(), &[]).expect("begun anew");
+    assert!(!disk.path().join("a-0").exists());
+    assert!(disk.path().join("lost+found/1").exists());
+    again.finish(&[]).expect("finished");
+    let refused = Target::begin(disk.path(), &[]).err();
+    assert!(matches!(refused, Some(ImportFailure::NotEmpty(_))), "{refused:?}");
+}
+
+#[test]
+fn only_the_same_cluster_goes_on_with_its_copy_and_deleted_topics_leave_it_at_the_end() {
+    let disk = tempfile::tempdir().expect("a temporary directory");
+    drop(Target::mirror(disk.path(), "one").expect("begun"));
+    let deleted = disk.path().join("deleted-0");
+    fs::create_dir(&deleted).expect("created");
+    for other in [Target::mirror(disk.path(), "other"), Target::begin(disk.path(), &[])] {
+        let refused = other.err();
+        assert!(matches!(refused, Some(ImportFailure::OtherCopy { .. })), "{refused:?}");
+    }
+    let same = Target::mirror(disk.path(), "one").expect("it goes on");
+    assert!(deleted.exists());
+    same.finish(&[]).expect("finished");
+    assert!(!deleted.exists());
+}
+
+/// The folder of a node with records of the topic `a` up to `end`, a segment from each of `bases` on.
+fn node(id: i32, epoch: i32, bases: &[Offset], end: Offset) -> tempfile::TempDir {
+    let words = format!("version=1\nnode.id={id}");
+    let dir = folder(&[("meta.properties", &words), (".kafka_cleanshutdown", ""), ("a-0/x", "")]);
+    let ends = bases.iter().skip(1).copied().chain([end]);
+    for (base, end) in bases.iter().copied().zip(ends) {
+        let mut batch = BatchBuilder::new(1_000);
+        (base..end).for_each(|_| batch.push(None, Some(b"value"), &[]));
+        let bytes = batch.build().store_at(base, epoch, None).to_bytes();
+        fs::write(dir.path().join("a-0").join(log_name(base)), bytes).expect("written");
+    }
+    dir
+}
+
+#[test]
+fn of_several_copies_the_last_leaders_comes_along_else_the_one_that_goes_furthest() {
+    // The second has begun another segment and ends earlier, the third was left behind by an election.
+    let nodes = [node(1, 4, &[0], 20), node(2, 4, &[0, 9], 15), node(3, 3, &[0, 25], 30)];
+    let dirs: Vec<KafkaDir> =
+        nodes.iter().map(|node| KafkaDir::open(node.path()).expect("a folder")).collect();
+    for (leader, expected) in [(-1, 1), (2, 2), (3, 3), (9, 1)] {
+        let mut kafka = KafkaMetadata::default();
+        let id = TopicId(7);
+        let partition = PartitionRecord {
+            topic_id: id,
+            partition: 0,
+            replicas: vec![1, 2, 3],
+            leader,
+            leader_epoch: 4,
+            directories: Vec::new(),
+        };
+        for record in [MetaRecord::Topic { name: "a".into(), id }, MetaRecord::Partition(partition)]
+        {
+            kafka.apply(&record.encode()).expect("a record");
+        }
+        let metadata = Metadata { kafka, node_id: 1, cluster_id: String::new() };
+        let (found, missing) = find_logs(&dirs, &metadata).expect("found");
+        assert!(missing.is_empty());
+        assert_eq!(found[0].dir.node_id, Some(expected), "led by {leader}");
+        let mut report = Report::new(&metadata, &dirs, &missing);
+        report.led_elsewhere(&found);
+        assert_eq!(report.to_string().contains("node 9 led partition 0"), leader == 9, "{report}");
+    }
+}
+
+#[test]
+fn only_segments_that_apache_kafka_never_cuts_are_shared_with_it() {
+    let marks = ("replication-offset-checkpoint", "0\n1\na 0 20\n");
+    let stopped = [marks, (".kafka_cleanshutdown", ""), ("meta.properties", "version=1")];
+    let topic = TopicPartition::new("a", 0);
+    for (files, end, is_settled) in [
+        (&stopped[..], 20, true),
+        (&stopped[..], 21, false),
+        (&stopped[1..], 20, false),
+        (&[marks, ("meta.properties", "version=1")][..], 20, false),
+    ] {
+        let dir = folder(files);
+        let found = KafkaDir::open(dir.path()).expect("a folder").is_settled(&topic, end);
+        assert_eq!(found, is_settled, "{files:?}, {end}");
+    }
+}

@@ -1,0 +1,235 @@
+//! `verdict mirror`: a running cluster copied into a data directory, with the offsets, timestamps and
+//! producers of its batches, until it is told to stop and has caught up.
+//!
+//! It reads what replicas read: every batch as it stands in the log, markers too, and the logs of the
+//! coordinators, so that groups and transactions come along as they are.
+
+mod copy;
+mod cutover;
+mod error;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kacrab_protocol::generated::ErrorCode;
+use verdict_client::consumer::{Overview, Source};
+use verdict_client::{ClientError, Entry};
+use verdict_core::types::{Offset, PartitionId, TopicId, TopicPartition};
+
+pub(crate) use self::copy::Copy;
+use self::cutover::{Last, rehearse};
+pub use self::error::MirrorFailure;
+use crate::import::{Report, Target};
+
+/// Whom the cluster sees.
+const CLIENT_ID: &str = "verdict-mirror";
+
+/// Partitions asked for at once.
+const PARTITIONS_PER_FETCH: usize = 256;
+/// How long a Fetch waits when there is nothing new anywhere.
+const FETCH_WAIT_MS: i32 = 500;
+/// Passes after which topics are listed again: at half a second each when nothing is new.
+const PASSES_PER_LIST: u32 = 10;
+/// Rest after the source could not be asked, or had nothing to be asked for.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often that is tried once the copy is to end.
+const LAST_TRIES: u32 = 30;
+
+/// A copy of a running cluster.
+#[derive(Clone, Debug)]
+pub struct Mirror {
+    /// `host:port` of one of its brokers.
+    pub from: String,
+    /// The data directory that comes to be.
+    pub target: PathBuf,
+    /// How one gets into the source.
+    pub entry: Entry,
+}
+
+type Copies = BTreeMap<(TopicPartition, PartitionId), Copy>;
+
+/// The copy of a partition by its name, of which there is one.
+fn copy_of<'a>(copies: &'a mut Copies, topic: &TopicPartition) -> Option<&'a mut Copy> {
+    let first = PartitionId { topic_id: TopicId(0), partition: 0 };
+    let (key, copy) = copies.range_mut((topic.clone(), first)..).next()?;
+    (key.0 == *topic).then_some(copy)
+}
+
+impl Mirror {
+    /// Copies until `is_over` and nothing is missing. `tell` is given how many partitions there are and
+    /// how many offsets are missing.
+    ///
+    /// # Errors
+    /// When the target cannot be written, or the source does not answer at the start or the end. Run
+    /// again, it goes on where it was.
+    pub async fn run(
+        &self,
+        is_over: impl Fn() -> bool,
+        mut tell: impl FnMut(usize, Offset),
+    ) -> Result<Report, MirrorFailure> {
+        let from = |error| MirrorFailure::Source { from: self.from.clone(), error };
+        let mut source = Source::connect(&self.from, &self.entry, CLIENT_ID).await.map_err(from)?;
+        let mut overview = source.overview().await.map_err(from)?;
+        rehearse(&mut source, &overview).await.map_err(from)?;
+        let target = Target::mirror(&self.target, &overview.cluster_id)?;
+        let mut copies = Copies::new();
+        let (mut pass, mut failures) = (0_u32, 0_u32);
+        loop {
+            let is_last = is_over();
+            let done = async {
+                if is_last || pass % PASSES_PER_LIST == 0 {
+                    let told = source.overview().await.map_err(from)?;
+                    self.is_same_cluster(&told, &overview)?;
+                    overview = told;
+                    let leaderless = overview.without_leader().filter(|_| is_last);
+                    if let Some(topic) = leaderless.cloned() {
+                        return Err(MirrorFailure::Leaderless { from: self.from.clone(), topic });
+                    }
+                    self.open(&target, &mut source, &overview, &mut copies).await?;
+                }
+                self.pass(&mut source, &overview, &mut copies, pass as usize).await?;
+                let is_whole = copies.values().all(Copy::is_whole);
+                Ok(match is_last && is_whole {
+                    true => Some(Last::ask(&mut source, &overview, &copies).await.map_err(from)?),
+                    false => None,
+                })
+            };
+            let last = match done.await {
+                Ok(last) => last,
+                Err(failure) if failure.may_pass() && (!is_last || failures < LAST_TRIES) => {
+                    failures += 1;
+                    pass = 0;
+                    tracing::warn!("{failure}; trying again");
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                Err(failure) => return Err(failure),
+            };
+            (failures, pass) = (0, pass.wrapping_add(1));
+            tell(copies.len(), copies.values().map(Copy::behind).sum());
+            if let Some(last) = last {
+                return Ok(last.write(target, &source.features, &overview.cluster_id, copies)?);
+            }
+        }
+    }
+
+    fn is_same_cluster(&self, told: &Overview, known: &Overview) -> Result<(), MirrorFailure> {
+        if told.cluster_id == known.cluster_id {
+            return Ok(());
+        }
+        let (told, known) = (told.cluster_id.clone(), known.cluster_id.clone());
+        Err(MirrorFailure::OtherCluster { from: self.from.clone(), told, known })
+    }
+
+    /// Opens copies of new partitions, and lets go of those whose topic is gone.
+    async fn open(
+        &self,
+        target: &Target,
+        source: &mut Source,
+        overview: &Overview,
+        copies: &mut Copies,
+    ) -> Result<(), MirrorFailure> {
+        let id =
+            |topic: &TopicPartition, topic_id| PartitionId { topic_id, partition: topic.partition };
+        copies.retain(|(topic, known), _| {
+            overview.partitions.get(topic).is_some_and(|led| id(topic, led.topic_id) == *known)
+        });
+        for (topic, led) in &overview.partitions {
+            let key = (topic.clone(), id(topic, led.topic_id));
+            if led.leader < 0 || copies.contains_key(&key) {
+                continue;
+            }
+            let begin = source.log_start(led.leader, topic).await;
+            let begin =
+                begin.map_err(|error| MirrorFailure::Source { from: self.from.clone(), error })?;
+            let copy = Copy::open(target.root(), key.1, topic, begin)?;
+            copies.insert(key, copy);
+        }
+        Ok(())
+    }
+
+    /// Asks every leader once for what is new.
+    async fn pass(
+        &self,
+        source: &mut Source,
+        overview: &Overview,
+        copies: &mut Copies,
+        turn: usize,
+    ) -> Result<(), MirrorFailure> {
+        let from = |error| MirrorFailure::Source { from: self.from.clone(), error };
+        let mut wanted: BTreeMap<i32, Vec<(TopicPartition, Offset)>> = BTreeMap::new();
+        for ((topic, _), copy) in &*copies {
+            let leader = overview.partitions.get(topic).map_or(-1, |led| led.leader);
+            wanted.entry(leader).or_default().push((topic.clone(), copy.next_offset()));
+        }
+        wanted.remove(&-1);
+        let mut fetches: usize =
+            wanted.values().map(|wanted| wanted.len().div_ceil(PARTITIONS_PER_FETCH)).sum();
+        if fetches == 0 {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        let mut is_idle = true;
+        for (leader, mut wanted) in wanted {
+            // An answer has room for some only: each is the first in its turn.
+            let count = wanted.len();
+            wanted.rotate_left(turn % count);
+            for some in wanted.chunks(PARTITIONS_PER_FETCH) {
+                fetches -= 1;
+                let wait_ms = if is_idle && fetches == 0 { FETCH_WAIT_MS } else { 0 };
+                for found in source.fetch(leader, some, wait_ms).await.map_err(from)? {
+                    is_idle &= found.batches.is_empty();
+                    let Some(copy) = copy_of(copies, &found.topic) else { continue };
+                    match ErrorCode::from(found.error_code) {
+                        ErrorCode::None => {
+                            copy.high_watermark = Some(found.high_watermark);
+                            copy.take(found.batches)?;
+                        }
+                        // Retention was faster, or somebody deleted records.
+                        ErrorCode::OffsetOutOfRange => {
+                            let start = source.log_start(leader, &found.topic).await;
+                            let start = start.map_err(from)?;
+                            if start <= copy.next_offset() {
+                                let folder = copy.folder().to_owned();
+                                return Err(self
+                                    .shorter(source, overview, found.topic, folder)
+                                    .await);
+                            }
+                            copy.skip_to(start)?;
+                        }
+                        ErrorCode::TopicAuthorizationFailed => {
+                            let topic = found.topic.topic.as_str().to_owned();
+                            return Err(MirrorFailure::Forbidden {
+                                from: self.from.clone(),
+                                topic,
+                            });
+                        }
+                        code => return Err(from(ClientError::Refused(code))),
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Says why a partition ends before its copy does: its topic was made anew since the topics were
+    /// listed, which the next list shows, or it lost records.
+    async fn shorter(
+        &self,
+        source: &mut Source,
+        known: &Overview,
+        topic: TopicPartition,
+        folder: PathBuf,
+    ) -> MirrorFailure {
+        let from = self.from.clone();
+        let id = |overview: &Overview| overview.partitions.get(&topic).map(|led| led.topic_id);
+        match source.overview().await {
+            Ok(told) if id(&told) == id(known) => MirrorFailure::Shorter { from, topic, folder },
+            Ok(_) => {
+                let error = ClientError::Refused(ErrorCode::UnknownTopicOrPartition);
+                MirrorFailure::Source { from, error }
+            }
+            Err(error) => MirrorFailure::Source { from, error },
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Commands that can be copied into a shell, whatever text is in them.
+
+use std::fmt::Write;
+
+/// An argument as bash reads it back.
+pub(super) fn word(text: &str) -> String {
+    let is_plain = |character: char| {
+        character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.' | ':' | '/' | ',')
+    };
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    // What cannot be seen must not be copied unseen.
+    if text.chars().any(super::format::is_hidden) {
+        let mut quoted = "$'".to_owned();
+        for character in text.chars() {
+            match character {
+                '\'' | '\\' => quoted.extend(['\\', character]),
+                _ if super::format::is_hidden(character) => {
+                    let mut bytes = [0; 4];
+                    for byte in character.encode_utf8(&mut bytes).bytes() {
+                        // Octal ends after three digits, whatever follows.
+                        write!(quoted, "\\{byte:03o}").unwrap_or(());
+                    }
+                }
+                _ => quoted.push(character),
+            }
+        }
+        quoted.push('\'');
+        return quoted;
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn bash_reads_every_word_back_as_it_was() {
+        let texts = [
+            "plain-1.2_x",
+            "",
+            "two words",
+            "$(touch /tmp/x) `id` \\ \"quoted\" 'single'",
+            "line\nbreak\ttab 7",
+            "\u{202e}turned\u{1}1'\\",
+            "é—漢",
+            "!event; rm *?",
+        ];
+        for text in texts {
+            let command = format!("printf %s {}", word(text));
+            let output = Command::new("bash").args(["-c", &command]).output().expect("bash runs");
+            assert_eq!(String::from_utf8_lossy(&output.stdout), text, "{command}");
+        }
+    }
+}

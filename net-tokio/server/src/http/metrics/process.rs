@@ -1,0 +1,31 @@
+//! What the process costs, by the names that all of Prometheus' clients use; and what Apache Kafka
+//! tells of its disks.
+
+use rustix::process::{Resource, getrlimit};
+
+use crate::http::exposition::Exposition;
+use crate::metrics::process;
+
+pub(super) fn write(out: &mut Exposition) {
+    if let Some(usage) = process::usage(std::process::id()) {
+        let (cpu, memory) = (usage.cpu.as_secs_f64(), usage.resident_kib * 1_024);
+        out.single("process_cpu_seconds_total", "counter", "Processor time.", cpu);
+        out.single("process_resident_memory_bytes", "gauge", "Memory in use.", memory);
+    }
+    if let Some(files) = process::own_open_files() {
+        out.single("process_open_fds", "gauge", "Open files and connections.", files);
+    }
+    if let Some(most) = getrlimit(Resource::Nofile).current {
+        out.single("process_max_fds", "gauge", "How many there may be.", most);
+    }
+    if let Some(start) = process::own_start_seconds() {
+        let name = "process_start_time_seconds";
+        out.single(name, "gauge", "When it started, since the Unix epoch.", start);
+    }
+    if let Some((read, written)) = process::own_disk_bytes() {
+        for (name, bytes) in [("read", read), ("write", written)] {
+            let name = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
+            out.single(&name, "gauge", "Bytes between the process and its disks.", bytes);
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! What people and their tools ask a broker over HTTP: pages for a browser, `/metrics` for Prometheus,
+//! `/ready` and `/live` for whoever starts it.
+//!
+//! It must not cost clients anything that anybody asks here, whatever and however often. So it runs on
+//! a thread of its own ([`listener`]), and the node is looked at once a second at most ([`ttl_cache`]), in short
+//! steps. Nothing here changes anything.
+
+mod console;
+mod exposition;
+mod listener;
+mod metrics;
+mod one_minute_rates;
+mod snapshot;
+mod ttl_cache;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use verdict_transport::runtime;
+use verdict_transport::runtime::Worker;
+
+use self::one_minute_rates::Minute;
+use self::snapshot::{PATIENCE, Seen};
+use self::ttl_cache::Kept;
+use crate::error::ServeError;
+use crate::network::connection::Shared;
+
+/// Where clients reach the broker.
+pub(crate) struct About {
+    /// The address that they are told.
+    pub(crate) bootstrap: String,
+    /// Whether they neither log in nor encrypt there.
+    pub(crate) is_open: bool,
+}
+
+/// What the handlers know.
+#[derive(Clone)]
+struct Watched {
+    shared: Arc<Shared>,
+    seen: Kept<Option<Arc<Seen>>>,
+    alive: Kept<bool>,
+    minute: Minute,
+    /// Whether clients are served.
+    ready: watch::Receiver<bool>,
+    about: Arc<About>,
+}
+
+/// Listens, and serves until the sender of `ready` is gone.
+///
+/// # Errors
+/// When it cannot listen, or start its thread.
+pub(crate) async fn start(
+    address: &str,
+    shared: Arc<Shared>,
+    ready: watch::Receiver<bool>,
+    about: About,
+) -> Result<Worker, ServeError> {
+    let refused = |error| ServeError::Listen { address: address.to_owned(), error };
+    let listener = TcpListener::bind(address).await.map_err(refused)?;
+    let local = listener.local_addr().map_err(refused)?;
+    // It goes to another runtime.
+    let listener = listener.into_std().map_err(refused)?;
+    let network = Handle::current().metrics();
+    let mut over = ready.clone();
+    let work = async move {
+        let Ok(listener) = TcpListener::from_std(listener) else { return };
+        let minute = Minute::start(Arc::clone(&shared.meters), network);
+        let routes = routes(shared, minute, ready, about);
+        tokio::select! {
+            () = listener::serve(listener, routes) => {}
+            // An error is the sender's end.
+            () = async { while over.changed().await.is_ok() {} } => {}
+        }
+    };
+    let worker = runtime::serving("http", work).map_err(ServeError::Thread)?;
+    tracing::info!("a page for people, metrics and health are on http://{local}");
+    Ok(worker)
+}
+
+fn routes(
+    shared: Arc<Shared>,
+    minute: Minute,
+    ready: watch::Receiver<bool>,
+    about: About,
+) -> Router {
+    let looking = Arc::clone(&shared);
+    let asking = Arc::clone(&shared);
+    let watched = Watched {
+        seen: Kept::new(move || Seen::look(Arc::clone(&looking))),
+        alive: Kept::new(move || is_alive(Arc::clone(&asking))),
+        shared,
+        minute,
+        ready,
+        about: Arc::new(about),
+    };
+    Router::new()
+        .route("/metrics", get(metrics))
+        .route("/ready", get(is_ready))
+        .route("/live", get(live))
+        .merge(console::routes())
+        .with_state(watched)
+}
+
+async fn is_alive(shared: Arc<Shared>) -> bool {
+    timeout(PATIENCE, shared.is_alive()).await.unwrap_or(false)
+}
+
+const SILENT: (StatusCode, &str) =
+    (StatusCode::SERVICE_UNAVAILABLE, "the broker does not answer\n");
+
+async fn metrics(State(watched): State<Watched>) -> Response {
+    match watched.seen.get().await.flatten() {
+        Some(seen) => {
+            let text = seen.metrics(&watched.shared, &watched.minute);
+            ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], text).into_response()
+        }
+        None => SILENT.into_response(),
+    }
+}
+
+async fn is_ready(State(watched): State<Watched>) -> (StatusCode, &'static str) {
+    if *watched.ready.borrow() {
+        (StatusCode::OK, "ready\n")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "not ready: starting, stopping, or out of its cluster\n")
+    }
+}
+
+async fn live(State(watched): State<Watched>) -> (StatusCode, &'static str) {
+    match watched.alive.get().await {
+        Some(true) => (StatusCode::OK, "alive\n"),
+        _ => SILENT,
+    }
+}

@@ -1,0 +1,234 @@
+//! The log: lines on stderr, as text or JSON, how much of it may change while the broker runs.
+//!
+//! Whoever can reach the broker can cause lines, such as those of refused logins. Of the lines that one
+//! place writes about one address, [`LINES_A_SECOND`] come through in a second, and ten times as many
+//! about all of them, so that nobody hides what others do; the next one is preceded by how many did
+//! not. Single steps, which somebody asked for, all do.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::IsTerminal;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use clap::ValueEnum;
+use tokio::time::Instant;
+use tracing::field::{Field, Visit};
+use tracing::level_filters::LevelFilter;
+use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, Filter, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, Registry, reload};
+use verdict_core::config::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
+
+/// Lines that one place of the program may write about one address in a second.
+const LINES_A_SECOND: u32 = 10;
+/// And about all of them.
+const ALL_LINES_A_SECOND: u32 = 10 * LINES_A_SECOND;
+/// Addresses that are told apart at a time.
+const ADDRESSES_MAX: usize = 1_000;
+
+/// A place in the program, and the address that its line is about.
+type Place = (&'static str, u32, Option<IpAddr>);
+
+/// How a line is written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// For people
+    #[default]
+    Text,
+    /// An object a line, for programs
+    Json,
+}
+
+/// The filter that is at work, if the log was started.
+static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+
+/// Starts the log of this process.
+pub fn start(filter: Targets, format: Format) {
+    let (filter, handle) = reload::Layer::new(filter);
+    FILTER.set(handle).unwrap_or(());
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_target(false);
+    let lines = match format {
+        Format::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
+        Format::Json => lines.json().flatten_event(true).boxed(),
+    };
+    let lines = lines.with_filter(Flood::default());
+    tracing_subscriber::registry().with(filter).with(lines).init();
+}
+
+/// The levels at the start, by logger.
+pub(crate) fn levels() -> LogLevels {
+    let mut levels = LogLevels::default();
+    let Some(filter) = FILTER.get().and_then(|filter| filter.with_current(Targets::clone).ok())
+    else {
+        return levels;
+    };
+    let given = |logger: &str| {
+        let own = filter.iter().find(|(target, _)| *target == logger).map(|(_, level)| level);
+        own.or_else(|| filter.default_level().filter(|_| logger == ROOT_LOGGER))
+    };
+    for logger in LOGGERS {
+        if let Some(level) = given(logger) {
+            levels.set(logger, Some(named(level)));
+        }
+    }
+    levels
+}
+
+/// Other levels hold from here on.
+pub(crate) fn set(levels: &LogLevels) {
+    let Some(filter) = FILTER.get() else { return };
+    let of = |logger| filter_of(levels.of(logger));
+    let parts = LOGGERS.into_iter().filter(|logger| *logger != ROOT_LOGGER);
+    let targets = Targets::new()
+        .with_default(of(ROOT_LOGGER))
+        .with_targets(parts.map(|logger| (logger, of(logger))));
+    match filter.reload(targets) {
+        Ok(()) => tracing::info!("log levels were changed"),
+        Err(error) => tracing::error!(%error, "log levels stay as they were"),
+    }
+}
+
+const fn filter_of(level: LogLevel) -> LevelFilter {
+    match level {
+        LogLevel::Fatal | LogLevel::Error => LevelFilter::ERROR,
+        LogLevel::Warn => LevelFilter::WARN,
+        LogLevel::Info => LevelFilter::INFO,
+        LogLevel::Debug => LevelFilter::DEBUG,
+        LogLevel::Trace => LevelFilter::TRACE,
+    }
+}
+
+fn named(level: LevelFilter) -> LogLevel {
+    match level.into_level() {
+        None => LogLevel::Fatal,
+        Some(Level::ERROR) => LogLevel::Error,
+        Some(Level::WARN) => LogLevel::Warn,
+        Some(Level::INFO) => LogLevel::Info,
+        Some(Level::DEBUG) => LogLevel::Debug,
+        Some(Level::TRACE) => LogLevel::Trace,
+    }
+}
+
+/// Keeps one place from filling the log.
+#[derive(Default)]
+struct Flood(Mutex<BTreeMap<Place, Second>>);
+
+/// What was written since a moment.
+struct Second {
+    began: Instant,
+    lines: u32,
+    /// How many were not, since that was last told. Counted for a place, and not for an address.
+    left_out: u32,
+}
+
+impl Second {
+    /// Whether one more line is within `most` a second.
+    fn admits(&mut self, most: u32, now: Instant) -> bool {
+        if now.duration_since(self.began) >= Duration::from_secs(1) {
+            (self.began, self.lines) = (now, 0);
+        }
+        self.lines = self.lines.saturating_add(1);
+        self.lines <= most
+    }
+}
+
+impl Flood {
+    /// Whether one more line may be written, and how many were left out before it.
+    fn admits(&self, (file, line, peer): Place, most: u32, now: Instant) -> (bool, u32) {
+        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if places.len() > ADDRESSES_MAX {
+            // What is written about all of them still has its bound.
+            places.retain(|(.., peer), _| peer.is_none());
+        }
+        let new = || Second { began: now, lines: 0, left_out: 0 };
+        let is_of_peer = peer.is_none_or(|_| {
+            places.entry((file, line, peer)).or_insert_with(new).admits(LINES_A_SECOND, now)
+        });
+        let all = places.entry((file, line, None)).or_insert_with(new);
+        if is_of_peer && all.admits(most, now) {
+            (true, std::mem::take(&mut all.left_out))
+        } else {
+            all.left_out = all.left_out.saturating_add(1);
+            (false, 0)
+        }
+    }
+}
+
+/// Finds whom a line is about.
+struct Peer(Option<IpAddr>);
+
+impl Visit for Peer {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        if field.name() == "peer" {
+            let peer: Option<SocketAddr> = format!("{value:?}").parse().ok();
+            self.0 = peer.map(|peer| match peer.ip() {
+                // Whoever has one of these has all that begin so.
+                IpAddr::V6(address) => {
+                    IpAddr::from(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)))
+                }
+                address => address,
+            });
+        }
+    }
+}
+
+impl<S: Subscriber> Filter<S> for Flood {
+    fn enabled(&self, _: &Metadata<'_>, _: &Context<'_, S>) -> bool {
+        true
+    }
+
+    fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
+        let about = event.metadata();
+        if *about.level() > Level::INFO {
+            return true;
+        }
+        let mut peer = Peer(None);
+        event.record(&mut peer);
+        let place = (about.file().unwrap_or_default(), about.line().unwrap_or_default(), peer.0);
+        // What is wrong with the broker itself is told more fully.
+        let is_wide = peer.0.is_some() || *about.level() == Level::ERROR;
+        let most = if is_wide { ALL_LINES_A_SECOND } else { LINES_A_SECOND };
+        let (is_admitted, left_out) = self.admits(place, most, Instant::now());
+        if left_out > 0 {
+            tracing::warn!("{left_out} lines like the next one were left out");
+        }
+        is_admitted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_writes_ten_lines_a_second_and_then_how_many_were_left_out() {
+        let (flood, began) = (Flood::default(), Instant::now());
+        let line =
+            |place, ms| flood.admits((place, 1, None), 10, began + Duration::from_millis(ms));
+        let admitted = (0..25).filter(|ms| line("a", *ms).0).count();
+        assert_eq!(admitted, 10);
+        assert_eq!(line("b", 30), (true, 0), "another place");
+        assert_eq!(line("a", 1_000), (true, 15));
+        assert_eq!(line("a", 1_001), (true, 0));
+    }
+
+    #[test]
+    fn nobody_hides_what_others_do() {
+        let (flood, now) = (Flood::default(), Instant::now());
+        let line = |last| flood.admits(("a", 1, Some(IpAddr::from([10, 0, 0, last]))), 100, now).0;
+        assert_eq!((0..500).filter(|_| line(1)).count(), 10);
+        assert!(line(2));
+        assert_eq!((0..200).filter(|last| line(*last)).count(), 89, "a hundred about all");
+    }
+
+    #[test]
+    fn levels_come_back_as_they_were_named() {
+        for level in [LogLevel::Error, LogLevel::Warn, LogLevel::Info, LogLevel::Trace] {
+            assert_eq!(named(filter_of(level)), level);
+        }
+    }
+}

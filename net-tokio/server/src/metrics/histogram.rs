@@ -1,0 +1,99 @@
+//! How long things took: counters that everybody adds to without waiting for others.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// Buckets for each doubling of the time: a quantile is off by an eighth at most.
+const PARTS: usize = 4;
+/// From a microsecond to more than an hour.
+const BUCKETS: usize = 32 * PARTS;
+
+/// Those that Apache Kafka's histograms tell, too.
+pub(crate) const QUANTILES: [(f64, &str); 5] =
+    [(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.99, "0.99"), (0.999, "0.999")];
+
+/// Times of one kind.
+pub(crate) struct Histogram {
+    total_us: AtomicU64,
+    /// How many took so long.
+    buckets: [AtomicU64; BUCKETS],
+}
+
+/// What is known of them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Summary {
+    pub(crate) count: u64,
+    pub(crate) total_ms: f64,
+    /// The times in ms that these shares of them took at most: [`QUANTILES`].
+    pub(crate) quantiles_ms: [f64; QUANTILES.len()],
+}
+
+impl Default for Histogram {
+    fn default() -> Self {
+        Self { total_us: AtomicU64::new(0), buckets: [const { AtomicU64::new(0) }; BUCKETS] }
+    }
+}
+
+impl Histogram {
+    /// Counts one that took so long.
+    pub(crate) fn add(&self, took: Duration) {
+        let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.total_us.fetch_add(us, Relaxed);
+        self.buckets[bucket(us)].fetch_add(1, Relaxed);
+    }
+
+    /// What is known of all of them.
+    pub(crate) fn summary(&self) -> Summary {
+        let counts: Vec<u64> = self.buckets.iter().map(|count| count.load(Relaxed)).collect();
+        let count: u64 = counts.iter().sum();
+        let quantiles_ms = QUANTILES.map(|(share, _)| {
+            let wanted = (count as f64 * share).ceil() as u64;
+            let mut passed = 0;
+            let is_there = |here: &u64| {
+                passed += here;
+                passed >= wanted
+            };
+            let at = counts.iter().position(is_there).filter(|_| count > 0);
+            at.map_or(0.0, |at| end_us(at) / 1_000.0)
+        });
+        let total_ms = self.total_us.load(Relaxed) as f64 / 1_000.0;
+        Summary { count, total_ms, quantiles_ms }
+    }
+}
+
+/// The bucket of a time: by its highest bit, and the two behind that.
+fn bucket(us: u64) -> usize {
+    let us = us.max(1);
+    let doublings = us.ilog2() as usize;
+    let part =
+        if doublings >= 2 { (us >> (doublings - 2)) & 3 } else { (us << (2 - doublings)) & 3 };
+    (doublings * PARTS + part as usize).min(BUCKETS - 1)
+}
+
+/// Where a bucket ends, in microseconds.
+fn end_us(bucket: usize) -> f64 {
+    let (doublings, part) = (bucket / PARTS, bucket % PARTS);
+    2_f64.powi(i32::try_from(doublings).unwrap_or(i32::MAX))
+        * (1.0 + (part + 1) as f64 / PARTS as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quantile_is_off_by_no_more_than_a_bucket() {
+        let times = Histogram::default();
+        assert_eq!(times.summary(), Summary { count: 0, total_ms: 0.0, quantiles_ms: [0.0; 5] });
+        for us in 1..=10_000 {
+            times.add(Duration::from_micros(us));
+        }
+        let known = times.summary();
+        assert_eq!((known.count, known.total_ms), (10_000, 50_005.0));
+        for ((share, _), ms) in QUANTILES.into_iter().zip(known.quantiles_ms) {
+            let exact = share * 10.0;
+            assert!((exact..exact * 1.26).contains(&ms), "{share}: {ms} ms");
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! A connection's bytes, plain or encrypted.
+//!
+//! Plain ones go to the socket as if there were nothing between. Both kinds are one type, so that
+//! what reads and writes frames is compiled once.
+
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::net::TcpStream;
+use verdict_transport::tls::Encrypted;
+
+/// One of the two.
+pub(crate) enum Stream {
+    Plain(TcpStream),
+    Encrypted(Box<Encrypted>),
+}
+
+impl Stream {
+    /// Sends so many bytes of a file at most, where the system can.
+    pub(crate) async fn send_file(
+        &mut self,
+        file: &File,
+        position: u64,
+        count: usize,
+    ) -> io::Result<usize> {
+        match self {
+            Self::Plain(stream) => system::send_file(stream, file, position, count).await,
+            Self::Encrypted(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    /// Writes bytes that more will follow at once: they need no packet of their own.
+    pub(crate) async fn send_before_more(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Plain(stream) => system::send_before_more(stream, bytes).await,
+            Self::Encrypted(stream) => stream.write(bytes).await,
+        }
+    }
+
+    /// Says to an encrypted stream's peer that nothing more comes; a plain one's learns it from the
+    /// socket.
+    pub(crate) async fn say_goodbye(&mut self) {
+        if let Self::Encrypted(stream) = self {
+            // Who is gone need not hear it.
+            stream.shutdown().await.unwrap_or(());
+        }
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
+            Self::Encrypted(stream) => Pin::new(stream).poll_read(context, buffer),
+        }
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
+            Self::Encrypted(stream) => Pin::new(stream).poll_write(context, bytes),
+        }
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(context, slices),
+            Self::Encrypted(stream) => Pin::new(stream).poll_write_vectored(context, slices),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match self {
+            Self::Plain(stream) => stream.is_write_vectored(),
+            Self::Encrypted(stream) => stream.is_write_vectored(),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(stream) => Pin::new(stream).poll_flush(context),
+            Self::Encrypted(stream) => Pin::new(stream).poll_flush(context),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(stream) => Pin::new(stream).poll_shutdown(context),
+            Self::Encrypted(stream) => Pin::new(stream).poll_shutdown(context),
+        }
+    }
+}
+
+#[cfg(all(target_os = "linux", not(madsim)))]
+mod system {
+    use rustix::net::SendFlags;
+    use tokio::io::Interest;
+
+    use super::{File, TcpStream, io};
+
+    pub(super) async fn send_file(
+        stream: &mut TcpStream,
+        file: &File,
+        position: u64,
+        count: usize,
+    ) -> io::Result<usize> {
+        let stream = &*stream;
+        let send = || Ok(rustix::fs::sendfile(stream, file, Some(&mut position.clone()), count)?);
+        stream.async_io(Interest::WRITABLE, send).await
+    }
+
+    pub(super) async fn send_before_more(
+        stream: &mut TcpStream,
+        bytes: &[u8],
+    ) -> io::Result<usize> {
+        let stream = &*stream;
+        let send = || Ok(rustix::net::send(stream, bytes, SendFlags::MORE)?);
+        stream.async_io(Interest::WRITABLE, send).await
+    }
+}
+
+#[cfg(not(all(target_os = "linux", not(madsim))))]
+mod system {
+    use super::{AsyncWriteExt, File, TcpStream, io};
+
+    pub(super) async fn send_file(
+        _: &mut TcpStream,
+        _: &File,
+        _: u64,
+        _: usize,
+    ) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub(super) async fn send_before_more(
+        stream: &mut TcpStream,
+        bytes: &[u8],
+    ) -> io::Result<usize> {
+        stream.write(bytes).await
+    }
+}

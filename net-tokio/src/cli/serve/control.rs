@@ -1,0 +1,94 @@
+//! `verdict serve --ephemeral --control`: a broker that tests command.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+use tokio::sync::{oneshot, watch};
+use verdict_server::config::Settings;
+use verdict_server::lifecycle::{Phase, reached};
+use verdict_server::server::ServeError;
+use verdict_testkit::fault_injection::Rig;
+use verdict_testkit::{control, fault_injection};
+
+use super::obey_signals;
+use crate::cli::{EXIT_ADDRESS, EXIT_FAILURE, Failure};
+
+pub(super) fn run(
+    mut settings: Settings,
+    address: &str,
+    until_stdin_closes: bool,
+) -> Result<(), Failure> {
+    // Nothing waits for a disk here, so an acknowledgement can be one.
+    settings
+        .set("verdict.durability", "fsync")
+        .map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+    let stdin = if until_stdin_closes { Some(stdin_closed()?) } else { None };
+    runtime.block_on(serve(settings, address, stdin))
+}
+
+/// Told when nothing more can come by stdin; what comes is nothing to us.
+fn stdin_closed() -> Result<oneshot::Receiver<()>, Failure> {
+    let (closed, is_closed) = oneshot::channel();
+    let read = move || {
+        std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink()).unwrap_or(0);
+        closed.send(()).unwrap_or(());
+    };
+    let reading = std::thread::Builder::new().name("stdin".to_owned()).spawn(read);
+    reading.map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+    Ok(is_closed)
+}
+
+async fn serve(
+    settings: Settings,
+    address: &str,
+    stdin: Option<oneshot::Receiver<()>>,
+) -> Result<(), Failure> {
+    let refused = |error| Failure::new(EXIT_ADDRESS, format_args!("--control {address}: {error}"));
+    let listener = TcpListener::bind(address).await.map_err(refused)?;
+    let control = listener.local_addr().map_err(refused)?;
+    let (phase, mut phases) = watch::channel(Phase::Run);
+    let signals = obey_signals(phase).map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+    tokio::spawn(signals);
+    let rig = Arc::new(Rig::default());
+    let (ready, is_ready) = oneshot::channel();
+    let lives = fault_injection::live(settings, Arc::clone(&rig), |broker| {
+        ready.send(broker).unwrap_or(())
+    });
+    let commands = async {
+        // An error is the end of the broker before it served.
+        let Ok(broker) = is_ready.await else { return Ok(()) };
+        let mut stdout = std::io::stdout().lock();
+        writeln!(stdout, "verdict listens on {broker} and stores in memory until it stops")
+            .and_then(|()| writeln!(stdout, "control on http://{control}"))
+            .and_then(|()| stdout.flush())
+            .unwrap_or(());
+        drop(stdout);
+        control::serve(listener, Arc::clone(&rig), broker).await
+    };
+    let stop = async {
+        let closed = async {
+            match stdin {
+                Some(stdin) => stdin.await.unwrap_or(()),
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = reached(&mut phases, Phase::Stop) => {}
+            () = closed => {}
+        }
+        rig.stop();
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        served = lives => Ok(served.map_err(Failure::from)?),
+        () = stop => Ok(()),
+        served = commands => served.map_err(|error| Failure::from(ServeError::Thread(error))),
+    }
+}

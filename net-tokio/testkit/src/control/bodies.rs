@@ -1,0 +1,132 @@
+//! Bodies of requests and answers.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{FromRequest, Request};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::fault_injection::Rig;
+
+/// How long a broker may take to serve again, beyond the time that it is to be down.
+pub(super) const BACK_IN: Duration = Duration::from_secs(20);
+
+/// The longest that a client may wait for a fault.
+const WAIT_MAX_MS: u64 = 600_000;
+
+/// An answer.
+pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response {
+    match serde_json::to_vec(body) {
+        Ok(body) => (status, [(CONTENT_TYPE, "application/json")], body).into_response(),
+        Err(error) => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error).into_response(),
+    }
+}
+
+/// Why a request is not carried out.
+pub(super) struct Refusal {
+    status: StatusCode,
+    error: String,
+}
+
+impl Refusal {
+    pub(super) fn new(status: StatusCode, error: impl fmt::Display) -> Self {
+        Self { status, error: error.to_string() }
+    }
+
+    pub(super) fn bad(error: impl fmt::Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, error)
+    }
+
+    pub(super) fn unknown(error: impl fmt::Display) -> Self {
+        Self::new(StatusCode::NOT_FOUND, error)
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let body = serde_json::json!({ "error": self.error });
+        (self.status, [(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+    }
+}
+
+/// A body of JSON, whatever the request calls it; none is `{}`.
+pub(super) struct Body<T>(pub(super) T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
+        let bytes = Bytes::from_request(request, state).await.map_err(Refusal::bad)?;
+        let text: &[u8] = if bytes.trim_ascii().is_empty() { b"{}" } else { &bytes };
+        serde_json::from_slice(text).map(Self).map_err(Refusal::bad)
+    }
+}
+
+/// How the broker is.
+#[derive(Serialize)]
+pub(super) struct BrokerState {
+    version: &'static str,
+    bootstrap_servers: String,
+    serves: bool,
+    held_at: Option<&'static str>,
+    advanced_ms: u128,
+}
+
+impl BrokerState {
+    pub(super) fn of(rig: &Rig, broker: SocketAddr) -> Self {
+        Self {
+            version: env!("CARGO_PKG_VERSION"),
+            bootstrap_servers: broker.to_string(),
+            serves: rig.is_serving(),
+            held_at: rig.held_at(),
+            advanced_ms: rig.ahead().as_millis(),
+        }
+    }
+}
+
+/// How long somebody waits for a fault to strike.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Patience {
+    #[serde(default)]
+    wait_ms: u64,
+}
+
+impl Patience {
+    pub(super) fn wait(&self) -> Duration {
+        Duration::from_millis(self.wait_ms.min(WAIT_MAX_MS))
+    }
+}
+
+/// How long the broker is to be down.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Down {
+    #[serde(default)]
+    down_ms: u32,
+}
+
+impl Down {
+    pub(super) fn time(&self) -> Duration {
+        Duration::from_millis(self.down_ms.into())
+    }
+}
+
+/// How much time is to pass.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Amount {
+    ms: u64,
+}
+
+impl Amount {
+    pub(super) fn time(&self) -> Duration {
+        Duration::from_millis(self.ms)
+    }
+}

@@ -1,0 +1,156 @@
+//! Reads topics to their ends, with what became of each record's transaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::OffsetFetchRequestData;
+use kacrab_protocol::generated::offset_fetch_request::OffsetFetchRequestGroup;
+use verdict_client::consumer::Source;
+use verdict_client::{Client, ClientError, Entry};
+use verdict_core::batch::{batches, parse_marker, records};
+use verdict_core::types::{Decision, Offset, TopicPartition};
+use verdict_core::wire::{Request, Response};
+
+use super::By;
+
+/// The last OffsetFetch that names topics.
+const OFFSET_FETCH_VERSION: i16 = 9;
+
+/// What became of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Committed,
+    Aborted,
+    /// Its transaction has not ended.
+    Open,
+}
+
+/// A record that was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Found {
+    pub(crate) partition: TopicPartition,
+    pub(crate) offset: Offset,
+    /// What it is told by; nothing if it lacks that.
+    pub(crate) name: Option<String>,
+    pub(crate) fate: Fate,
+    /// Its producer's id and epoch, -1 without one.
+    pub(crate) producer: (i64, i16),
+}
+
+/// Committed offsets of groups.
+pub(crate) type Offsets = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
+
+/// Reads as one client.
+pub(crate) struct Reading {
+    source: Source,
+    address: String,
+    client_id: &'static str,
+}
+
+impl Reading {
+    pub(crate) async fn begin(address: &str, client_id: &'static str) -> Result<Self, ClientError> {
+        let source = Source::connect(address, &Entry::default(), client_id).await?;
+        Ok(Self { source, address: address.to_owned(), client_id })
+    }
+
+    /// All records of these topics. One that does not exist has none.
+    pub(crate) async fn records(
+        &mut self,
+        topics: &[String],
+        by: &By,
+    ) -> Result<Vec<Found>, ClientError> {
+        let overview = self.source.overview().await?;
+        let mut found = Vec::new();
+        for (partition, led) in &overview.partitions {
+            if topics.iter().any(|topic| *topic == partition.topic.as_str()) {
+                found.extend(self.partition(led.leader, partition, by).await?);
+            }
+        }
+        Ok(found)
+    }
+
+    async fn partition(
+        &mut self,
+        leader: i32,
+        partition: &TopicPartition,
+        by: &By,
+    ) -> Result<Vec<Found>, ClientError> {
+        let mut offset = self.source.log_start(leader, partition).await?;
+        let mut found: Vec<Found> = Vec::new();
+        let mut open: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
+        loop {
+            let wanted = [(partition.clone(), offset)];
+            let fetched = self.source.fetch(leader, &wanted, 0).await?;
+            let Some(fetched) = fetched.into_iter().next() else { return Ok(found) };
+            if fetched.error_code != 0 {
+                return Err(ClientError::Refused(fetched.error_code.into()));
+            }
+            let before = offset;
+            for batch in batches(fetched.batches) {
+                let batch = batch.map_err(|fault| ClientError::Protocol(fault.to_string()))?;
+                let header = *batch.header();
+                offset = header.last_offset() + 1;
+                let producer = (header.producer_id, header.producer_epoch);
+                if header.is_control() {
+                    let ended = open.remove(&producer.0).unwrap_or_default();
+                    if let Some((decision, _)) = parse_marker(&batch) {
+                        ended.into_iter().for_each(|at| found[at].fate = Fate::from(decision));
+                    }
+                    continue;
+                }
+                let fate = if header.is_transactional() { Fate::Open } else { Fate::Committed };
+                for record in records(&batch) {
+                    let record =
+                        record.map_err(|fault| ClientError::Protocol(fault.to_string()))?;
+                    let offset = header.base_offset + Offset::from(record.offset_delta);
+                    let (partition, name) = (partition.clone(), by.of(&record));
+                    if fate == Fate::Open {
+                        open.entry(producer.0).or_default().push(found.len());
+                    }
+                    found.push(Found { partition, offset, name, fate, producer });
+                }
+            }
+            if offset == before {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// The offsets that these groups have committed.
+    pub(crate) async fn offsets(
+        &mut self,
+        groups: &BTreeSet<String>,
+    ) -> Result<Offsets, ClientError> {
+        let mut client = Client::connect(&self.address, self.client_id).await?;
+        let mut offsets = Offsets::new();
+        for name in groups {
+            let group = OffsetFetchRequestGroup::default()
+                .with_group_id(KafkaString::from(name.clone()))
+                .with_member_epoch(-1)
+                .with_topics(None);
+            let asked = OffsetFetchRequestData::default().with_groups(vec![group]);
+            let request = Request::OffsetFetch(asked);
+            let answer = client.call(OFFSET_FETCH_VERSION, &request).await?;
+            let Response::OffsetFetch(answer) = answer else { continue };
+            let topics = answer.groups.into_iter().flat_map(|group| group.topics);
+            let committed = topics.flat_map(|topic| {
+                let name = topic.name.to_string();
+                topic.partitions.into_iter().map(move |partition| {
+                    let of = TopicPartition::new(&*name, partition.partition_index);
+                    (of, partition.committed_offset)
+                })
+            });
+            offsets.insert(name.clone(), committed.collect());
+        }
+        Ok(offsets)
+    }
+}
+
+impl From<Decision> for Fate {
+    fn from(decision: Decision) -> Self {
+        match decision {
+            Decision::Commit => Self::Committed,
+            Decision::Abort => Self::Aborted,
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The disk of a broker on a rig: in memory, it can fail, stand still, and lose what was not synced.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use verdict_core::io::{FileError, FileOp, FileResult};
+use verdict_server::storage::{Files, MemoryFiles};
+
+use super::Rig;
+use super::hooks::DECIDED;
+use super::parse::Act;
+
+/// The way to the disk, in one life of the broker.
+pub(super) struct RigFiles {
+    pub(super) files: MemoryFiles,
+    pub(super) rig: Arc<Rig>,
+}
+
+impl Files for RigFiles {
+    fn perform(&self, op: FileOp) -> FileResult {
+        self.rig.file(&op)?;
+        self.files.perform(op)
+    }
+
+    /// What changes something goes through a lane, where it may wait.
+    fn latency(&self, op: &FileOp) -> Option<Duration> {
+        changes(op).then_some(Duration::ZERO)
+    }
+}
+
+const fn changes(op: &FileOp) -> bool {
+    !matches!(op, FileOp::List { .. } | FileOp::Length { .. } | FileOp::Read { .. })
+}
+
+impl Rig {
+    /// A file operation is about to be performed, on a thread that may wait.
+    fn file(&self, op: &FileOp) -> Result<(), FileError> {
+        let (acts, releases) = self.strike(|place| place.is_disk(op.name(), op.path()));
+        for act in acts {
+            match act {
+                Act::DiskIo | Act::DiskNoSpace => {
+                    self.state().has_failed_disk = true;
+                    return Err(if act == Act::DiskIo {
+                        FileError::Io
+                    } else {
+                        FileError::NoSpace
+                    });
+                }
+                Act::Hold => self.hold_at(op.name(), releases),
+                act => self.do_to_broker(&act),
+            }
+        }
+        if changes(op) {
+            let stands_still = |held: &'static str| held != DECIDED.name();
+            let held = self
+                .released
+                .wait_while(self.state(), |state| state.held.is_some_and(stands_still));
+            drop(held.unwrap_or_else(PoisonError::into_inner));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! Who is in a group, and how a member is taken out: it learns of it with its next heartbeat.
+
+use std::net::SocketAddr;
+
+use kacrab_protocol::generated::leave_group_request::MemberIdentity;
+use kacrab_protocol::{KafkaString, generated as kafka};
+use serde::Serialize;
+use verdict_client::{Client, ClientError};
+use verdict_core::wire::{Request, Response};
+
+use super::OWN_CLIENT;
+
+const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 0;
+const CONSUMER_GROUP_HEARTBEAT_VERSION: i16 = 0;
+const DESCRIBE_GROUPS_VERSION: i16 = 5;
+const LEAVE_GROUP_VERSION: i16 = 5;
+
+/// The epoch with which a member of a consumer group says that it leaves.
+const LEAVES: i32 = -1;
+
+/// A member of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Member {
+    /// Its id.
+    pub(crate) member: String,
+    /// Its `client.id`.
+    pub(crate) client: String,
+    #[serde(skip)]
+    is_classic: bool,
+}
+
+/// The members of a group; none if there is no such group.
+pub(crate) async fn of(broker: SocketAddr, group: &str) -> Result<Vec<Member>, ClientError> {
+    let mut client = Client::connect(&broker.to_string(), OWN_CLIENT).await?;
+    members(&mut client, &name(group)).await
+}
+
+/// Takes out a member, or all; those who were.
+pub(crate) async fn remove(
+    broker: SocketAddr,
+    group: &str,
+    member: Option<&str>,
+) -> Result<Vec<Member>, ClientError> {
+    let mut client = Client::connect(&broker.to_string(), OWN_CLIENT).await?;
+    let group = name(group);
+    let mut members = members(&mut client, &group).await?;
+    members.retain(|one| member.is_none_or(|member| one.member == member));
+    for one in &members {
+        let (version, request) = leave(&group, one);
+        client.call(version, &request).await?;
+    }
+    Ok(members)
+}
+
+async fn members(client: &mut Client, group: &KafkaString) -> Result<Vec<Member>, ClientError> {
+    let asked =
+        kafka::ConsumerGroupDescribeRequestData::default().with_group_ids(vec![group.clone()]);
+    let request = Request::ConsumerGroupDescribe(asked);
+    let answer = client.call(CONSUMER_GROUP_DESCRIBE_VERSION, &request).await?;
+    if let Response::ConsumerGroupDescribe(answer) = answer
+        && answer.groups.iter().all(|group| group.error_code == 0)
+    {
+        let all = answer.groups.into_iter().flat_map(|group| group.members);
+        return Ok(all.map(|one| member(&one.member_id, &one.client_id, false)).collect());
+    }
+    let asked = kafka::DescribeGroupsRequestData::default().with_groups(vec![group.clone()]);
+    let answer = client.call(DESCRIBE_GROUPS_VERSION, &Request::DescribeGroups(asked)).await?;
+    let Response::DescribeGroups(answer) = answer else { return Ok(Vec::new()) };
+    let all = answer.groups.into_iter().flat_map(|group| group.members);
+    Ok(all.map(|one| member(&one.member_id, &one.client_id, true)).collect())
+}
+
+fn member(member: &KafkaString, client: &KafkaString, is_classic: bool) -> Member {
+    Member { member: member.to_string(), client: client.to_string(), is_classic }
+}
+
+fn leave(group: &KafkaString, member: &Member) -> (i16, Request) {
+    let id = name(&member.member);
+    if member.is_classic {
+        let leaves = MemberIdentity::default().with_member_id(id);
+        let asked = kafka::LeaveGroupRequestData::default()
+            .with_group_id(group.clone())
+            .with_members(vec![leaves]);
+        return (LEAVE_GROUP_VERSION, Request::LeaveGroup(asked));
+    }
+    let asked = kafka::ConsumerGroupHeartbeatRequestData::default()
+        .with_group_id(group.clone())
+        .with_member_id(id)
+        .with_member_epoch(LEAVES);
+    (CONSUMER_GROUP_HEARTBEAT_VERSION, Request::ConsumerGroupHeartbeat(asked))
+}
+
+fn name(name: &str) -> KafkaString {
+    KafkaString::from(name.to_owned())
+}

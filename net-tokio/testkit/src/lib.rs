@@ -1,0 +1,9 @@
+//! Brokers for application tests: a plain [`test_broker`], one with [`fault_injection`], the HTTP
+//! [`control`] API that the language kits use, and [`rehearse`], which runs a program once per fault
+//! point and applies the [`exactly_once_check`].
+
+pub mod control;
+pub mod exactly_once_check;
+pub mod fault_injection;
+pub mod rehearse;
+pub mod test_broker;

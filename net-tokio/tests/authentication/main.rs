@@ -1,0 +1,269 @@
+//! Clients that have to say who they are, by a password or a certificate.
+#![cfg(not(madsim))]
+#![expect(clippy::disallowed_methods, reason = "logins end, and files are looked at, in real time")]
+
+#[path = "../support/connection.rs"]
+mod connection;
+mod tokens;
+
+use std::io::{self, Read, Write};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::{
+    AlterClientQuotasRequestData, CreateTopicsRequestData, MetadataRequestData,
+    SaslAuthenticateRequestData, SaslHandshakeRequestData, alter_client_quotas_request as quotas,
+    create_topics_request,
+};
+use verdict_core::wire::{Request, Response, client};
+use verdict_net_tokio::test_broker::TestBroker;
+
+use self::connection::{Encrypted, ask, encrypted, frame, free_port, plain, store};
+
+const SASL_HANDSHAKE: i16 = 17;
+const SASL_AUTHENTICATE: i16 = 36;
+const METADATA: i16 = 3;
+const CREATE_TOPICS: i16 = 19;
+const ALTER_QUOTAS: i16 = 49;
+
+const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
+    user_alice=\"a secret\" user_bob=b;";
+
+fn call(
+    stream: &mut (impl Read + Write),
+    key: i16,
+    version: i16,
+    request: Request,
+) -> io::Result<Response> {
+    let frame = client::encode_request(&request, version, 7, Some("logins")).expect("encodable");
+    let answer = ask(stream, &frame)?;
+    Ok(client::decode_response(key, version, answer.into()).expect("an answer").1)
+}
+
+fn handshake(stream: &mut (impl Read + Write), mechanism: &str) -> io::Result<i16> {
+    let mechanism = KafkaString::from(mechanism.to_owned());
+    let request = SaslHandshakeRequestData { mechanism, ..Default::default() };
+    match call(stream, SASL_HANDSHAKE, 1, Request::SaslHandshake(request))? {
+        Response::SaslHandshake(answer) => Ok(answer.error_code),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Logs in by PLAIN; for how long that is good, or why not.
+fn log_in(stream: &mut (impl Read + Write), token: &'static str) -> Result<i64, String> {
+    assert_eq!(handshake(stream, "PLAIN").expect("an answer"), 0);
+    let request = SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
+    let answer = call(stream, SASL_AUTHENTICATE, 2, Request::SaslAuthenticate(request));
+    match answer.expect("an answer") {
+        Response::SaslAuthenticate(answer) if answer.error_code == 0 => {
+            Ok(answer.session_lifetime_ms)
+        }
+        Response::SaslAuthenticate(answer) => {
+            Err(answer.error_message.expect("a reason").as_str().to_owned())
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_served(stream: &mut (impl Read + Write)) -> bool {
+    let request = Request::Metadata(MetadataRequestData::default());
+    matches!(call(stream, METADATA, 9, request), Ok(Response::Metadata(_)))
+}
+
+/// A broker whose clients log in by PLAIN, with more settings.
+fn with_passwords(protocol: &str, more: &[(&str, &str)]) -> TestBroker {
+    let listener = format!("{protocol}://127.0.0.1:0");
+    let jaas = format!("listener.name.{}.plain.sasl.jaas.config", protocol.to_lowercase());
+    let mut settings = vec![
+        ("listeners", listener.as_str()),
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        ("connection.failed.authentication.delay.ms", "1"),
+        (&jaas, USERS),
+    ];
+    settings.extend(more);
+    TestBroker::start_with(&settings)
+}
+
+#[test]
+fn a_client_is_served_when_it_has_logged_in_and_not_before() {
+    let (key, none) = (store("server.pem"), "");
+    let tls = [
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.location", key.to_str().expect("UTF-8")),
+        ("ssl.truststore.location", none),
+    ];
+    let broker = with_passwords("SASL_SSL", &tls);
+    let connect = || encrypted(&broker.bootstrap(), None).expect("encrypted");
+    assert!(!is_served(&mut connect()));
+    let mut alice = connect();
+    assert_eq!(log_in(&mut alice, "\0alice\0a secret"), Ok(0));
+    assert!(is_served(&mut alice));
+    let refused = log_in(&mut connect(), "\0alice\0b").expect_err("another password");
+    assert_eq!(refused, "Authentication failed: Invalid username or password");
+    assert!(encrypted_is_refused(plain(&broker.bootstrap())), "no TLS at all");
+}
+
+/// Whether somebody is cut off who speaks plainly where TLS is spoken.
+fn encrypted_is_refused(mut stream: impl Read + Write) -> bool {
+    handshake(&mut stream, "PLAIN").is_err()
+}
+
+#[test]
+fn a_login_that_ends_is_renewed_on_its_connection_or_ends_it() {
+    let lifetime = ("connections.max.reauth.ms", "1500");
+    let broker = with_passwords("SASL_PLAINTEXT", &[lifetime]);
+    let connect = || plain(&broker.bootstrap());
+    let (mut renewed, mut idle, mut other) = (connect(), connect(), connect());
+    for stream in [&mut renewed, &mut idle, &mut other] {
+        assert_eq!(log_in(stream, "\0alice\0a secret"), Ok(1500));
+    }
+    sleep(Duration::from_millis(1000));
+    assert_eq!(log_in(&mut renewed, "\0alice\0a secret"), Ok(1500));
+    let refused = log_in(&mut other, "\0bob\0b").expect_err("another user");
+    assert!(refused.ends_with("from User.alice: User.bob"), "{refused}");
+    sleep(Duration::from_millis(1000));
+    assert!(is_served(&mut renewed));
+    assert!(!is_served(&mut idle));
+}
+
+#[test]
+fn who_begins_a_login_and_does_not_end_it_is_cut_off() {
+    let key = store("server.pem");
+    let tls = [
+        ("connections.max.idle.ms", "500"),
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.location", key.to_str().expect("UTF-8")),
+    ];
+    let broker = with_passwords("SASL_SSL", &tls);
+    let (mut silent, mut half) = (plain(&broker.bootstrap()), plain(&broker.bootstrap()));
+    half.write_all(&[22, 3, 1, 2, 0, 1]).expect("the beginning of a greeting");
+    let mut secure = encrypted(&broker.bootstrap(), None).expect("encrypted");
+    assert_eq!(handshake(&mut secure, "PLAIN").expect("an answer"), 0);
+    for stream in [&mut silent, &mut half] {
+        assert!(matches!(stream.read(&mut [0; 64]), Ok(0)), "closed, and before the test gives up");
+    }
+    assert!(matches!(secure.read(&mut [0; 64]), Ok(0)));
+}
+
+#[test]
+fn a_listener_has_as_many_connections_as_it_may() {
+    let most = ("listener.name.sasl_plaintext.max.connections", "1");
+    let broker = with_passwords("SASL_PLAINTEXT", &[most]);
+    let mut first = plain(&broker.bootstrap());
+    assert_eq!(log_in(&mut first, "\0alice\0a secret"), Ok(0));
+    let mut second = plain(&broker.bootstrap());
+    second.set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
+    assert!(handshake(&mut second, "PLAIN").is_err(), "it waits");
+    drop(first);
+    second.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    assert_eq!(frame(&mut second).expect("the answer").len(), 4 + 2 + 4 + 2 + "PLAIN".len());
+}
+
+fn common_name(stream: &Encrypted) -> String {
+    let certificates = stream.conn.peer_certificates().expect("certificates");
+    let (_, own) = x509_parser::parse_x509_certificate(&certificates[0]).expect("readable");
+    own.subject().iter_common_name().next().expect("a name").as_str().expect("text").to_owned()
+}
+
+#[test]
+fn new_certificates_are_shown_without_a_restart_and_broken_ones_are_not() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let own = dir.path().join("own.pem");
+    let copy = |name: &str| std::fs::copy(store(name), &own).expect("copied");
+    copy("server.pem");
+    let broker = TestBroker::start_with(&[
+        ("listeners", "SSL://127.0.0.1:0"),
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.location", own.to_str().expect("UTF-8")),
+    ]);
+    let shown = || common_name(&encrypted(&broker.bootstrap(), None).expect("encrypted"));
+    assert_eq!(shown(), "broker");
+    std::fs::write(&own, "nothing of the kind").expect("written");
+    sleep(Duration::from_millis(2500));
+    assert_eq!(shown(), "broker", "the old one is better than none");
+    copy("renewed.pem");
+    let began = Instant::now();
+    while shown() != "renewed" {
+        assert!(began.elapsed() < Duration::from_secs(20), "the new one is not taken");
+        sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn where_certificates_are_required_nobody_is_served_without_one() {
+    let (own, trusted) = (store("openssl.p12"), store("trust.jks"));
+    let (open, known, stranger) = (free_port(), free_port(), store("stranger.pem"));
+    let listeners = format!("SSL://127.0.0.1:0,OPEN://127.0.0.1:{open},KNOWN://127.0.0.1:{known}");
+    let broker = TestBroker::start_with(&[
+        ("listeners", &listeners),
+        ("listener.security.protocol.map", "OPEN:SSL,SSL:SSL,KNOWN:SSL"),
+        ("listener.name.ssl.ssl.client.auth", "required"),
+        ("listener.name.known.ssl.client.auth", "required"),
+        ("listener.name.known.ssl.truststore.type", "PEM"),
+        ("listener.name.known.ssl.truststore.location", stranger.to_str().expect("UTF-8")),
+        ("listener.name.known.ssl.truststore.password", ""),
+        ("ssl.keystore.location", own.to_str().expect("UTF-8")),
+        ("ssl.keystore.password", "changeit"),
+        ("ssl.truststore.location", trusted.to_str().expect("UTF-8")),
+        ("ssl.truststore.password", "changeit"),
+    ]);
+    let is_served =
+        |address: &str, own| encrypted(address, own).is_ok_and(|mut stream| is_served(&mut stream));
+    assert!(is_served(&broker.bootstrap(), Some("alice.pem")));
+    assert!(!is_served(&broker.bootstrap(), None));
+    assert!(!is_served(&broker.bootstrap(), Some("stranger.pem")), "signed by nobody known");
+    let known = format!("127.0.0.1:{known}");
+    assert!(is_served(&known, Some("stranger.pem")), "its own certificate is trusted");
+    assert!(!is_served(&known, Some("alice.pem")));
+    assert!(is_served(&format!("127.0.0.1:{open}"), None), "this listener asks for none");
+}
+
+#[test]
+fn nothing_is_taken_from_a_client_that_is_over_its_quota() {
+    let broker = with_passwords("SASL_PLAINTEXT", &[]);
+    let mut alice = plain(&broker.bootstrap());
+    log_in(&mut alice, "\0alice\0a secret").expect("the password");
+    let (user, name) = (KafkaString::from_static("user"), KafkaString::from_static("alice"));
+    let part = quotas::EntityData::default().with_entity_type(user).with_entity_name(Some(name));
+    let key = KafkaString::from_static("controller_mutation_rate");
+    let op = quotas::OpData::default().with_key(key).with_value(1.0);
+    let entry = quotas::EntryData::default().with_entity(vec![part]).with_ops(vec![op]);
+    let request = AlterClientQuotasRequestData::default().with_entries(vec![entry]);
+    let answer = call(&mut alice, ALTER_QUOTAS, 1, Request::AlterClientQuotas(request));
+    assert!(matches!(answer, Ok(Response::AlterClientQuotas(_))));
+    // Eleven partitions are free, one is owed, and one is too many.
+    let create = |name, partitions| {
+        let topic = create_topics_request::CreatableTopic::default()
+            .with_name(KafkaString::from_static(name))
+            .with_num_partitions(partitions)
+            .with_replication_factor(1);
+        Request::CreateTopics(CreateTopicsRequestData::default().with_topics(vec![topic]))
+    };
+    let first = call(&mut alice, CREATE_TOPICS, 7, create("many", 12));
+    let Ok(Response::CreateTopics(first)) = first else { panic!("{first:?}") };
+    assert_eq!(first.throttle_time_ms, 0);
+    // Who sends the next requests without waiting for answers is not served sooner.
+    let encode = |version, request: &Request| {
+        client::encode_request(request, version, 7, Some("logins")).expect("encodable").to_vec()
+    };
+    let metadata = encode(9, &Request::Metadata(MetadataRequestData::default()));
+    let mut frames = encode(7, &create("more", 1));
+    (0..4).for_each(|_| frames.extend(&metadata));
+    alice.write_all(&frames).expect("it reads");
+    let answer = frame(&mut alice).expect("an answer");
+    let asked = Instant::now();
+    let answer = client::decode_response(CREATE_TOPICS, 7, answer.into()).expect("an answer").1;
+    let Response::CreateTopics(answer) = answer else { panic!("{answer:?}") };
+    let wait_ms = u64::try_from(answer.throttle_time_ms).expect("no wait into the past");
+    assert!(wait_ms > 0);
+    assert!(is_served(&mut plain_again(&broker)), "another connection");
+    (0..4).for_each(|_| drop(frame(&mut alice).expect("an answer")));
+    assert!(asked.elapsed() >= Duration::from_millis(wait_ms.saturating_sub(50)));
+}
+
+fn plain_again(broker: &TestBroker) -> impl Read + Write + use<> {
+    let mut stream = plain(&broker.bootstrap());
+    log_in(&mut stream, "\0bob\0b").expect("the password");
+    stream
+}

@@ -1,0 +1,153 @@
+//! Logins by tokens whose keys are fetched from their issuer, who changes them and is away at times.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread::sleep;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use verdict_net_tokio::test_broker::TestBroker;
+
+use crate::connection::{ask, plain, store};
+
+/// A key of the issuer's.
+struct Key {
+    id: &'static str,
+    pair: EcdsaKeyPair,
+}
+
+impl Key {
+    fn new(id: &'static str) -> Self {
+        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
+        Self { id, pair }
+    }
+
+    /// The set of keys that has only this one.
+    fn published(&self) -> String {
+        let (x, y) = self.pair.public_key().as_ref()[1..].split_at(32);
+        let [x, y] = [x, y].map(|half| URL_SAFE_NO_PAD.encode(half));
+        let (id, kind) = (self.id, r#""kty":"EC","crv":"P-256","use":"sig""#);
+        format!(r#"{{"keys":[{{{kind},"kid":"{id}","x":"{x}","y":"{y}"}}]}}"#)
+    }
+
+    fn token(&self) -> String {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
+        let header = format!(r#"{{"alg":"ES256","kid":"{}"}}"#, self.id);
+        let claims =
+            format!(r#"{{"sub":"olga","aud":"kafka","iss":"i","iat":{now},"exp":{}}}"#, now + 600);
+        let [header, claims] = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part));
+        let text = format!("{header}.{claims}");
+        let signature = self.pair.sign(&SystemRandom::new(), text.as_bytes()).expect("signed");
+        format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature))
+    }
+}
+
+/// What the issuer answers; `None` while it is away.
+type Answer = Arc<Mutex<Option<String>>>;
+
+/// An issuer on this machine; its port.
+fn issuer(answer: Answer) -> u16 {
+    let text = std::fs::read(store("server.pem")).expect("a file");
+    let chain = CertificateDer::pem_slice_iter(&text).map(|one| one.expect("a certificate"));
+    let key = PrivateKeyDer::from_pem_slice(&text).expect("a key");
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(chain.collect(), key)
+        .expect("they belong together");
+    let config = Arc::new(config);
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = listener.local_addr().expect("its address").port();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let body = answer.lock().expect("no panic").clone();
+            // Who is cut off tries again.
+            if let Some(body) = body {
+                serve(stream, Arc::clone(&config), &body).unwrap_or(());
+            }
+        }
+    });
+    port
+}
+
+fn serve(stream: TcpStream, config: Arc<ServerConfig>, body: &str) -> io::Result<()> {
+    let connection = ServerConnection::new(config).expect("a connection");
+    let mut stream = BufReader::new(StreamOwned::new(connection, stream));
+    let mut line = String::new();
+    while line != "\r\n" {
+        line.clear();
+        stream.read_line(&mut line)?;
+    }
+    let length = body.len();
+    let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
+    stream.get_mut().write_all(format!("{head}{body}").as_bytes())?;
+    stream.get_mut().flush()
+}
+
+/// Whether a client with this token is let in.
+fn is_let_in(broker: &TestBroker, token: &str) -> bool {
+    let mut stream = plain(&broker.bootstrap());
+    // SaslHandshake v0, behind which tokens are sent as they are.
+    let mut handshake = vec![0, 17, 0, 0, 0, 0, 0, 7, 0xff, 0xff, 0, 11];
+    handshake.extend(b"OAUTHBEARER");
+    let message = format!("n,,\x01auth=Bearer {token}\x01\x01").into_bytes();
+    let mut answer = Vec::new();
+    for frame in [handshake, message] {
+        let length = u32::try_from(frame.len()).expect("small").to_be_bytes();
+        answer = ask(&mut stream, &[&length, &*frame].concat()).expect("an answer");
+    }
+    answer.is_empty()
+}
+
+#[test]
+fn keys_are_renewed_and_hold_while_their_issuer_is_away() {
+    let (first, second) = (Key::new("first"), Key::new("second"));
+    let answer = Answer::default();
+    let port = issuer(Arc::clone(&answer));
+    let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
+    let (ca, prefix) = (store("ca.pem"), "listener.name.sasl_plaintext.oauthbearer.sasl");
+    let trust = format!(
+        "{module} ssl.truststore.type=PEM ssl.truststore.location=\"{}\";",
+        ca.to_str().expect("UTF-8")
+    );
+    let broker = TestBroker::start_with(&[
+        ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        (&format!("{prefix}.jaas.config"), &trust),
+        (
+            &format!("{prefix}.server.callback.handler.class"),
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+        ),
+        ("sasl.oauthbearer.jwks.endpoint.url", &format!("https://localhost:{port}/keys")),
+        ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "200"),
+        ("sasl.oauthbearer.expected.audience", "kafka"),
+        ("sasl.oauthbearer.expected.issuer", "i"),
+    ]);
+    let publish = |keys: Option<String>| *answer.lock().expect("no panic") = keys;
+    let is_let_in_soon = |token: &str| {
+        let began = Instant::now();
+        while !is_let_in(&broker, token) {
+            assert!(began.elapsed() < Duration::from_secs(20), "not let in");
+            sleep(Duration::from_millis(50));
+        }
+    };
+    assert!(!is_let_in(&broker, &first.token()), "the issuer is away from the start");
+    publish(Some(first.published()));
+    is_let_in_soon(&first.token());
+    assert!(!is_let_in(&broker, &second.token()));
+    publish(None);
+    sleep(Duration::from_millis(600));
+    assert!(is_let_in(&broker, &first.token()), "its old keys hold");
+    publish(Some(second.published()));
+    is_let_in_soon(&second.token());
+    assert!(!is_let_in(&broker, &first.token()), "a key that was taken back");
+}

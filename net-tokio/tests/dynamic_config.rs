@@ -1,0 +1,171 @@
+//! Settings of listeners and connections that are changed while the broker serves.
+#![cfg(not(madsim))]
+#![expect(clippy::disallowed_methods, reason = "a change is taken over in real time")]
+
+#[path = "support/connection.rs"]
+mod connection;
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::{
+    IncrementalAlterConfigsRequestData, MetadataRequestData, SaslAuthenticateRequestData,
+    SaslHandshakeRequestData, incremental_alter_configs_request as alter,
+};
+use verdict_core::wire::{Request, Response, client};
+use verdict_net_tokio::test_broker::TestBroker;
+
+use self::connection::{ask, encrypted, plain, store};
+
+const METADATA: i16 = 3;
+const SASL_HANDSHAKE: i16 = 17;
+const SASL_AUTHENTICATE: i16 = 36;
+const ALTER_CONFIGS: i16 = 44;
+
+fn call(stream: &mut (impl Read + Write), key: i16, version: i16, request: &Request) -> Response {
+    let frame = client::encode_request(request, version, 7, Some("live")).expect("encodable");
+    let answer = ask(stream, &frame).expect("an answer");
+    client::decode_response(key, version, answer.into()).expect("a readable one").1
+}
+
+/// Changes a setting of the broker, and expects that it is taken.
+fn set(stream: &mut (impl Read + Write), name: &str, value: &str) {
+    let text = |text: &str| KafkaString::from(text.to_owned());
+    let config =
+        alter::AlterableConfig { name: text(name), value: Some(text(value)), ..Default::default() };
+    let resource = alter::AlterConfigsResource {
+        resource_type: 4,
+        resource_name: text("1"),
+        configs: vec![config],
+        ..Default::default()
+    };
+    let data =
+        IncrementalAlterConfigsRequestData { resources: vec![resource], ..Default::default() };
+    match call(stream, ALTER_CONFIGS, 1, &Request::IncrementalAlterConfigs(data)) {
+        Response::IncrementalAlterConfigs(answer) => {
+            assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses);
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_so() {
+        assert!(began.elapsed() < Duration::from_secs(20), "{what}");
+        sleep(Duration::from_millis(20));
+    }
+}
+
+fn is_served(stream: &mut TcpStream) -> bool {
+    let request = Request::Metadata(MetadataRequestData::default());
+    let frame = client::encode_request(&request, 9, 7, None).expect("encodable");
+    let answer = ask(stream, &frame);
+    answer.is_ok_and(|answer| client::decode_response(METADATA, 9, answer.into()).is_ok())
+}
+
+fn logs_in(address: &str, token: &'static str) -> bool {
+    let mut stream = plain(address);
+    let mechanism = KafkaString::from_static("PLAIN");
+    let hello = SaslHandshakeRequestData { mechanism, ..Default::default() };
+    call(&mut stream, SASL_HANDSHAKE, 1, &Request::SaslHandshake(hello));
+    let token = SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
+    match call(&mut stream, SASL_AUTHENTICATE, 2, &Request::SaslAuthenticate(token)) {
+        Response::SaslAuthenticate(answer) => answer.error_code == 0,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// A broker with a plain listener for the change, and another one.
+fn beside(name: &str, settings: &[(&str, &str)]) -> (TestBroker, TcpStream, String) {
+    let port = connection::free_port();
+    let listeners = format!("PLAINTEXT://127.0.0.1:0,{name}://127.0.0.1:{port}");
+    let mut all = vec![("listeners", listeners.as_str())];
+    all.extend(settings);
+    let broker = TestBroker::start_with(&all);
+    let operator = plain(&broker.bootstrap());
+    (broker, operator, format!("127.0.0.1:{port}"))
+}
+
+#[test]
+fn a_user_who_is_added_logs_in_and_one_who_is_taken_out_does_not() {
+    let jaas = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let alice = format!("{module} user_alice=a;");
+    let settings = [
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        ("connection.failed.authentication.delay.ms", "1"),
+        (jaas, alice.as_str()),
+    ];
+    let (_broker, mut operator, address) = beside("SASL_PLAINTEXT", &settings);
+    assert!(logs_in(&address, "\0alice\0a") && !logs_in(&address, "\0bob\0b"));
+    set(&mut operator, jaas, &format!("{module} user_bob=b;"));
+    until("bob is known", || logs_in(&address, "\0bob\0b"));
+    assert!(!logs_in(&address, "\0alice\0a"));
+}
+
+#[test]
+fn a_listener_shows_another_certificate_and_keeps_it_when_the_next_one_is_not_there() {
+    let (first, second) = (store("server.pem"), store("renewed.pem"));
+    let path = |path: &std::path::Path| path.to_str().expect("UTF-8").to_owned();
+    let first = path(&first);
+    let settings = [("ssl.keystore.type", "PEM"), ("ssl.keystore.location", first.as_str())];
+    let (_broker, mut operator, address) = beside("SSL", &settings);
+    let shown = || {
+        let stream = encrypted(&address, None).expect("encrypted");
+        stream.conn.peer_certificates().expect("a certificate")[0].to_vec()
+    };
+    let before = shown();
+    let location = "listener.name.ssl.ssl.keystore.location";
+    set(&mut operator, location, &path(&second));
+    until("another certificate", || shown() != before);
+    let after = shown();
+    set(&mut operator, location, "/nowhere.pem");
+    sleep(Duration::from_millis(100));
+    assert_eq!(shown(), after);
+}
+
+#[test]
+fn at_a_start_a_listener_stays_shut_until_its_new_settings_can_be_used() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("new.pem");
+    fs::copy(store("renewed.pem"), &file).expect("copied");
+    let first = store("server.pem");
+    let first = first.to_str().expect("UTF-8");
+    let settings = [("ssl.keystore.type", "PEM"), ("ssl.keystore.location", first)];
+    let (mut broker, mut operator, address) = beside("SSL", &settings);
+    let shown = |address: &str| {
+        let stream = encrypted(address, None).expect("encrypted");
+        stream.conn.peer_certificates().expect("a certificate")[0].to_vec()
+    };
+    let before = shown(&address);
+    set(&mut operator, "listener.name.ssl.ssl.keystore.location", file.to_str().expect("UTF-8"));
+    until("another certificate", || shown(&address) != before);
+    let after = shown(&address);
+    fs::remove_file(&file).expect("removed");
+    broker.restart();
+    // Who was to be kept out by the new settings would get in by the old ones.
+    let client = thread::spawn({
+        let address = address.clone();
+        move || shown(&address)
+    });
+    sleep(Duration::from_millis(300));
+    assert!(!client.is_finished());
+    fs::copy(store("renewed.pem"), &file).expect("copied");
+    assert_eq!(client.join().expect("served"), after);
+}
+
+#[test]
+fn fewer_connections_from_one_address_hold_for_the_next_ones() {
+    let broker = TestBroker::start_with(&[]);
+    let mut operator = plain(&broker.bootstrap());
+    assert!(is_served(&mut plain(&broker.bootstrap())));
+    set(&mut operator, "max.connections.per.ip", "1");
+    until("a second one is refused", || !is_served(&mut plain(&broker.bootstrap())));
+    set(&mut operator, "max.connections.per.ip.overrides", "127.0.0.1:9");
+    until("it has a limit of its own", || is_served(&mut plain(&broker.bootstrap())));
+}

@@ -1,0 +1,72 @@
+//! A broker process is killed with SIGKILL under transactional load: every acknowledged commit is
+//! whole afterwards, nothing is there twice, nothing aborted is visible.
+#![cfg(not(madsim))]
+
+use std::net::TcpListener;
+use std::process::Command;
+
+use verdict_net_tokio::recorder::Recorder;
+use verdict_net_tokio::torture::{self, Deaths, There, Torture};
+
+async fn survives(rounds: u32, life_ms: u64) {
+    let torture = Torture {
+        program: env!("CARGO_BIN_EXE_verdict").into(),
+        rounds,
+        producers: 4,
+        life_ms,
+        settings: Vec::new(),
+    };
+    let summary = torture::run(&torture).await.expect("no rule broken");
+    assert!(summary.committed > 0, "the load got nowhere: {summary}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acknowledged_commits_survive_a_few_kills() {
+    survives(5, 1_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "half a minute; `cargo test --test sigkill -- --ignored`, or `verdict torture`"]
+async fn acknowledged_commits_survive_fifty_kills() {
+    survives(50, 800).await;
+}
+
+/// Runs a command of the shell, as an operator does.
+fn shell(command: &str) {
+    let status = Command::new("sh").args(["-c", command]).status().expect("there is a shell");
+    assert!(status.success(), "{command}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_is_there_already_dies_by_command_and_is_judged() {
+    let folder = tempfile::tempdir().expect("the temporary folder can be written");
+    let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
+    let address = address.expect("there is a free port").to_string();
+    let (program, folder) = (env!("CARGO_BIN_EXE_verdict"), folder.path().display());
+    let start = format!(
+        "{program} serve --log error --listen {address} --data {folder}/data > {folder}/log 2>&1 & \
+         echo $! > {folder}/pid"
+    );
+    let kill = format!("kill -9 $(cat {folder}/pid)");
+    shell(&start);
+    let torture = Torture {
+        program: "/no/program/of/its/own".into(),
+        rounds: 3,
+        producers: 4,
+        life_ms: 600,
+        settings: Vec::new(),
+    };
+    let there = There { address, deaths: Some(Deaths { kill: kill.clone(), start }) };
+    let recorder = Recorder::default();
+    let judged = torture::run_recorded(&torture, Some(&there), &recorder).await;
+    shell(&kill);
+    let summary = judged.expect("no rule broken");
+    assert!(summary.committed > 0, "the load got nowhere: {summary}");
+    let mut history = Vec::new();
+    recorder.write(&mut history).expect("a buffer takes everything");
+    let text = String::from_utf8(history).expect("JSON is text");
+    assert!(
+        text.lines().count() > 100 && text.starts_with("{\"at_us\":"),
+        "it can be judged again"
+    );
+}

@@ -1,0 +1,134 @@
+//! Broker processes that are one cluster over a folder.
+
+use std::net::TcpListener;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaError;
+use rdkafka::message::Message;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, timeout};
+
+/// A topic that is there from the start, with a partition for each member.
+pub(crate) const TOPIC: &str = "orders";
+pub(crate) const PARTITIONS: i32 = 3;
+
+/// Much longer than anything takes here.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+pub(crate) struct Crowd {
+    folder: TempDir,
+    ports: Vec<u16>,
+    /// By id, from 1 on.
+    pub members: Vec<Option<Child>>,
+}
+
+impl Crowd {
+    /// Three members, and a topic.
+    pub(crate) async fn start() -> Self {
+        let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+        let ports = free.iter().map(|one| one.local_addr().expect("it is bound").port());
+        let mut crowd = Self {
+            folder: tempfile::tempdir().expect("the temporary folder can be written"),
+            ports: ports.collect(),
+            members: (0..3).map(|_| None).collect(),
+        };
+        drop(free);
+        for id in 1..=3 {
+            crowd.begin(id).await;
+        }
+        let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
+            .set("bootstrap.servers", crowd.bootstrap())
+            .create()
+            .expect("a client");
+        let topic = NewTopic::new(TOPIC, PARTITIONS, TopicReplication::Fixed(1));
+        let created = admin.create_topics([&topic], &AdminOptions::new()).await.expect("answered");
+        created[0].as_ref().expect("created");
+        crowd
+    }
+
+    pub(crate) fn bootstrap(&self) -> String {
+        let addresses = self.ports.iter().map(|port| format!("127.0.0.1:{port}"));
+        addresses.collect::<Vec<_>>().join(",")
+    }
+
+    /// Starts a member, and waits until it serves.
+    pub(crate) async fn begin(&mut self, id: usize) {
+        let folder = self.folder.path().display();
+        let mut member = Command::new(env!("CARGO_BIN_EXE_verdict"))
+            .args(["serve", "--log", "warn", "--bucket", &format!("{folder}/bucket")])
+            .args(["--node-id", &id.to_string(), "--data", &format!("{folder}/cache-{id}")])
+            .args(["--listen", &format!("127.0.0.1:{}", self.ports[id - 1])])
+            .args(["-o", "verdict.lease.ms=1500"])
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("it starts");
+        let stdout = member.stdout.take().expect("it is piped");
+        let mut lines = BufReader::new(stdout).lines();
+        let line = timeout(PATIENCE, lines.next_line()).await.expect("it serves in time");
+        let line = line.expect("text").expect("it serves");
+        assert!(line.ends_with(&format!("as member {id}")), "{line}");
+        self.members[id - 1] = Some(member);
+    }
+
+    fn signal(&mut self, id: usize, signal: Signal) -> Child {
+        let member = self.members[id - 1].take().expect("it runs");
+        let pid = member.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
+        kill_process(pid.expect("it runs"), signal).expect("it is ours");
+        member
+    }
+
+    /// SIGKILL.
+    pub(crate) fn kill(&mut self, id: usize) {
+        drop(self.signal(id, Signal::KILL));
+    }
+
+    /// SIGTERM, and waits for a clean end.
+    pub(crate) async fn stop(&mut self, id: usize) {
+        let mut member = self.signal(id, Signal::TERM);
+        let status = timeout(PATIENCE, member.wait()).await.expect("it ends in time");
+        assert!(status.expect("known").success());
+    }
+
+    /// What a consumer of committed records is shown of each partition, from its start to its end.
+    pub(crate) fn read(&self) -> Vec<Vec<String>> {
+        let consumer: BaseConsumer = ClientConfig::new()
+            .set("bootstrap.servers", self.bootstrap())
+            .set("group.id", "judge")
+            .set("enable.auto.commit", "false")
+            .set("enable.partition.eof", "true")
+            .set("isolation.level", "read_committed")
+            .create()
+            .expect("a consumer");
+        let mut logs = Vec::new();
+        for partition in 0..PARTITIONS {
+            let mut assignment = TopicPartitionList::new();
+            let beginning = assignment.add_partition_offset(TOPIC, partition, Offset::Beginning);
+            beginning.expect("the beginning is an offset");
+            consumer.assign(&assignment).expect("an assignment");
+            let (mut log, began) = (Vec::new(), Instant::now());
+            loop {
+                assert!(began.elapsed() < PATIENCE, "{TOPIC}-{partition} has no end: {log:?}");
+                match consumer.poll(Duration::from_millis(200)) {
+                    Some(Ok(message)) => {
+                        let value = message.payload_view::<str>().expect("a value").expect("text");
+                        log.push(value.to_owned());
+                    }
+                    Some(Err(KafkaError::PartitionEOF(_))) => break,
+                    Some(Err(_)) | None => {}
+                }
+            }
+            logs.push(log);
+        }
+        logs
+    }
+}

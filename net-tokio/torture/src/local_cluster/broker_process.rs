@@ -1,0 +1,148 @@
+//! One member as a child process, over all its lives, with the relays around it.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::ports::Ports;
+use super::proxy::Relay;
+use super::{Plan, endpoint};
+
+/// How long a start or a stop may take.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// How often is looked whether it is over.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Killed when dropped.
+pub struct Member {
+    pub(crate) id: u16,
+    /// What other members reach it by.
+    pub(crate) from_others: Relay,
+    /// What it reaches the bucket by, where a relay can stand before that.
+    pub(crate) to_bucket: Option<Relay>,
+    ports: Ports,
+    command: Command,
+    log: PathBuf,
+    process: Option<Child>,
+}
+
+impl Member {
+    /// It does not run yet. Its data and its log go below `folder`.
+    pub(super) async fn new(plan: &Plan, id: u16, folder: &Path) -> io::Result<Self> {
+        let (ports, [from_others, to_bucket]) = Ports::take().await?;
+        let Ports { clients, members, http, .. } = ports;
+        let data = folder.join(format!("member-{id}-at-{}", clients.port()));
+        let log = data.with_extension("log");
+        let mut command = Command::new(&plan.program);
+        command.args(["serve", "--node-id", &id.to_string(), "--data"]).arg(data);
+        command.args(plan.bucket.iter().flat_map(|bucket| ["--bucket", bucket]));
+        let own = [
+            format!("listeners=CLIENTS://{clients},MEMBERS://{members}"),
+            format!("advertised.listeners=CLIENTS://{clients},MEMBERS://{}", ports.from_others),
+            "listener.security.protocol.map=CLIENTS:PLAINTEXT,MEMBERS:PLAINTEXT".to_owned(),
+            "inter.broker.listener.name=MEMBERS".to_owned(),
+            format!("verdict.http.listen={http}"),
+        ];
+        command.args(plan.settings.iter().chain(&own).flat_map(|setting| ["-o", setting]));
+        let file = File::options().create(true).append(true).open(&log)?;
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(file);
+        let to_bucket = plan.bucket.as_deref().and_then(endpoint::of).map(|server| {
+            command.envs(endpoint::NAMES.map(|name| (name, format!("http://{}", ports.to_bucket))));
+            Relay::start(to_bucket, server)
+        });
+        let from_others = Relay::start(from_others, members.to_string());
+        Ok(Self { id, from_others, to_bucket, ports, command, log, process: None })
+    }
+
+    /// Where clients reach it.
+    pub fn address(&self) -> String {
+        self.ports.clients.to_string()
+    }
+
+    /// Begins a life, unless it has one.
+    pub(crate) fn start(&mut self) -> io::Result<()> {
+        if self.process.is_none() {
+            self.process = Some(self.command.spawn()?);
+        }
+        Ok(())
+    }
+
+    /// Its process. One that has ended by itself is an error: it crashed, or never ran.
+    pub(crate) fn living(&mut self) -> io::Result<Pid> {
+        let Some(process) = &mut self.process else { return Err(self.failed("does not run")) };
+        match process.try_wait()? {
+            None => Ok(Pid::from_child(process)),
+            Some(status) => Err(self.failed(&format!("ended by itself ({status})"))),
+        }
+    }
+
+    pub(crate) fn signal(&mut self, signal: Signal) -> io::Result<()> {
+        Ok(kill_process(self.living()?, signal)?)
+    }
+
+    /// SIGKILL.
+    pub fn kill(&mut self) -> io::Result<()> {
+        self.signal(Signal::KILL)?;
+        self.process.take().map_or(Ok(()), |mut process| process.wait().map(drop))
+    }
+
+    /// SIGTERM, and waits for a clean end.
+    pub async fn stop(&mut self) -> io::Result<()> {
+        self.signal(Signal::TERM)?;
+        let began = Instant::now();
+        while let Some(process) = &mut self.process {
+            match process.try_wait()? {
+                Some(status) if status.success() => self.process = None,
+                Some(status) => return Err(self.failed(&format!("stopped badly ({status})"))),
+                None if began.elapsed() > PATIENCE => return Err(self.failed("does not stop")),
+                None => sleep(PAUSE).await,
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn until_it_serves(&mut self) -> io::Result<()> {
+        let began = Instant::now();
+        while self.page("/ready").await.is_err() {
+            self.living()?;
+            if began.elapsed() > PATIENCE {
+                return Err(self.failed("does not begin to serve"));
+            }
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// What it says over HTTP, if that is a success.
+    pub async fn page(&self, path: &str) -> io::Result<String> {
+        let mut stream = TcpStream::connect(self.ports.http).await?;
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.ports.http);
+        stream.write_all(request.as_bytes()).await?;
+        let mut answer = String::new();
+        timeout(PATIENCE, stream.read_to_string(&mut answer)).await??;
+        match answer.split_once("\r\n\r\n") {
+            Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
+            _ => Err(io::Error::other(format!("member {} does not serve {path}", self.id))),
+        }
+    }
+
+    fn failed(&self, how: &str) -> io::Error {
+        let log = std::fs::read_to_string(&self.log).unwrap_or_default();
+        let last = log.lines().next_back().unwrap_or("nothing");
+        io::Error::other(format!("member {} {how}; at last it said: {last}", self.id))
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        // An error says that it is dead already.
+        self.kill().unwrap_or(());
+    }
+}

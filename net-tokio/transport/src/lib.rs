@@ -1,0 +1,19 @@
+//! The parts of a Kafka connection that the server and the client share: request framing, listener
+//! syntax, security properties, TLS and SASL.
+//!
+//! `RUSTFLAGS="--cfg madsim"` replaces tokio with madsim's simulated sockets and clock. [`runtime`]
+//! hides the differences in threading, and each `madsim_stub` module stands in for code that needs a
+//! real network.
+
+pub mod base64_engines;
+pub mod clock;
+pub mod config_error;
+pub mod entropy;
+pub mod framing;
+pub mod listeners;
+pub mod principal_mapper;
+pub mod properties;
+pub mod runtime;
+pub mod sasl;
+#[cfg_attr(madsim, path = "tls/madsim_stub.rs")]
+pub mod tls;

@@ -1,0 +1,76 @@
+//! Reads lists of `NAME://HOST:PORT`, and says what in them cannot be.
+
+use std::net::IpAddr;
+
+use super::{ADVERTISED, HostPort, LISTENERS, host_and_port};
+use crate::config_error::Refusal;
+
+/// One item of a list.
+pub(super) struct Found {
+    /// In capitals.
+    pub(super) name: String,
+    pub(super) address: HostPort,
+}
+
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// What a list has, and what in it cannot be read.
+pub(super) fn read(key: &str, list: &str) -> (Vec<Found>, Vec<Refusal>) {
+    let (mut found, mut refused) = (Vec::new(), Vec::new());
+    for item in items(list) {
+        let read = match item.split_once("://") {
+            Some((name, address)) => host_and_port(address)
+                .map(|address| Found { name: name.to_ascii_uppercase(), address }),
+            None => Err(format!("`{item}` is not NAME://HOST:PORT")),
+        };
+        match read {
+            Ok(one) => found.push(one),
+            Err(reason) => refused.push(Refusal::new(key, reason)),
+        }
+    }
+    (found, refused)
+}
+
+/// Listeners that cannot be beside each other: two of a name, or two of a port, of which one may
+/// have the machine's IPv4 and the other its IPv6 address.
+pub(super) fn clashes(listeners: &[Found]) -> Vec<Refusal> {
+    let mut refused = Vec::new();
+    for (index, one) in listeners.iter().enumerate() {
+        for other in listeners.iter().skip(index + 1) {
+            let (name, port) = (&one.name, one.address.1);
+            if other.name == *name {
+                refused.push(Refusal::new(LISTENERS, format!("two are called {name}")));
+            } else if port != 0 && port == other.address.1 && !are_of_both_kinds(one, other) {
+                let reason = format!("{name} and {} have the same port {port}", other.name);
+                refused.push(Refusal::new(LISTENERS, reason));
+            }
+        }
+    }
+    refused
+}
+
+fn are_of_both_kinds(one: &Found, other: &Found) -> bool {
+    let is_v4 = |found: &Found| found.address.0.parse().map(|ip: IpAddr| ip.is_ipv4());
+    matches!((is_v4(one), is_v4(other)), (Ok(one), Ok(other)) if one != other)
+}
+
+/// Advertised addresses that no client can use, or of a listener that there is not.
+pub(super) fn misdirected(advertised: &[Found], listeners: &[Found]) -> Vec<Refusal> {
+    let mut refused = Vec::new();
+    for Found { name, address } in advertised {
+        if !listeners.iter().any(|listener| listener.name == *name) {
+            let reason = format!("no listener is called {name}");
+            refused.push(Refusal::new(ADVERTISED, reason));
+        }
+        refused.extend(unroutable(&address.0).map(|reason| Refusal::new(ADVERTISED, reason)));
+    }
+    refused
+}
+
+/// Why nobody can connect to a host.
+pub(super) fn unroutable(host: &str) -> Option<String> {
+    (host == "0.0.0.0")
+        .then(|| format!("{host} is no address to connect to: name the host as clients reach it"))
+}

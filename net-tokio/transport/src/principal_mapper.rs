@@ -1,0 +1,200 @@
+//! `ssl.principal.mapping.rules`: makes a user's name of the subject of its certificate, as Apache
+//! Kafka's `SslPrincipalMapper` does.
+//!
+//! Rules are tried in their order. The text is cut into rules by the same patterns as there, so that
+//! odd ones mean the same, or are refused.
+
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+
+/// The rules of a listener.
+#[derive(Debug)]
+pub struct Rules(Vec<Rule>);
+
+#[derive(Debug)]
+enum Rule {
+    /// The subject itself.
+    Default,
+    Replace {
+        pattern: Regex,
+        whole: Regex,
+        replacement: String,
+        case: Case,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Case {
+    AsItIs,
+    Lower,
+    Upper,
+}
+
+const RULE: &str = r"(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?).*?|(?:.*?)";
+static SPLITTER: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(&format!(r"\s*({RULE})\s*(?:,\s*|$)")).expect("a constant pattern")
+});
+static PARSER: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(&format!(r"\A(?:{RULE})")).expect("a constant pattern"));
+
+impl Default for Rules {
+    fn default() -> Self {
+        Self(vec![Rule::Default])
+    }
+}
+
+impl Rules {
+    /// Reads them; DEFAULT where there are none.
+    pub fn read(text: Option<&str>) -> Result<Self, String> {
+        let mut rules = Vec::new();
+        for found in SPLITTER.captures_iter(text.unwrap_or("DEFAULT").trim()) {
+            let rule = found.get(1).map_or("", |rule| rule.as_str());
+            let parts = PARSER.captures(rule).filter(|parts| parts[0].len() == rule.len());
+            let parts = parts.ok_or_else(|| format!("`{rule}` is no rule"))?;
+            if parts.get(1).is_some() {
+                rules.push(Rule::Default);
+            } else if let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) {
+                let compiled = |pattern: &str| {
+                    Regex::new(pattern).map_err(|error| format!("`{rule}` cannot be used: {error}"))
+                };
+                let whole = compiled(&format!(r"\A(?:{})\z", pattern.as_str()))?;
+                let pattern = compiled(pattern.as_str())?;
+                let case = match parts.get(4).map_or("", |case| case.as_str()) {
+                    "L" => Case::Lower,
+                    "U" => Case::Upper,
+                    _ => Case::AsItIs,
+                };
+                let replacement = replacement.as_str().to_owned();
+                rules.push(Rule::Replace { pattern, whole, replacement, case });
+            }
+        }
+        Ok(Self(rules))
+    }
+
+    /// The name for a subject; `None` when no rule is for it.
+    pub fn name(&self, subject: &str) -> Option<String> {
+        self.0.iter().find_map(|rule| match rule {
+            Rule::Default => Some(subject.to_owned()),
+            // The pattern is for the whole subject; what it replaces may be parts of it.
+            Rule::Replace { whole, .. } if !whole.is_match(subject) => None,
+            Rule::Replace { pattern, replacement, case, .. } => {
+                let name = replaced(subject, pattern, replacement)?;
+                Some(match case {
+                    Case::AsItIs => name,
+                    Case::Lower => name.to_lowercase(),
+                    Case::Upper => name.to_uppercase(),
+                })
+            }
+        })
+    }
+}
+
+/// A text with everything replaced that a pattern finds. As in Java, an empty match behind another
+/// one counts. `None` when the replacement names a group that there is not.
+fn replaced(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
+    let (mut result, mut copied, mut from) = (String::new(), 0, 0);
+    while let Some(found) = pattern.captures_at(text, from) {
+        let range = found.get(0)?.range();
+        result.push_str(&text[copied..range.start]);
+        expand(&mut result, &found, replacement)?;
+        copied = range.end;
+        from = range.end;
+        if range.is_empty() {
+            let Some(next) = text[from..].chars().next() else { break };
+            from += next.len_utf8();
+        }
+    }
+    result.push_str(&text[copied..]);
+    Some(result)
+}
+
+/// Appends a replacement: `$1` stands for a group, a backslash takes the next character as it is. As in
+/// Apache Kafka, `$` before a number of no group is itself, if the pattern has groups at all.
+fn expand(result: &mut String, found: &Captures<'_>, replacement: &str) -> Option<()> {
+    let groups = found.len() - 1;
+    let mut left = replacement.chars().peekable();
+    while let Some(c) = left.next() {
+        match c {
+            '\\' => result.push(left.next()?),
+            '$' => {
+                let first = left.next_if(char::is_ascii_digit)?.to_digit(10)?;
+                let mut group = usize::try_from(first).ok()?;
+                if group > groups {
+                    if groups == 0 {
+                        return None;
+                    }
+                    result.push('$');
+                    result.extend(char::from_digit(first, 10));
+                    continue;
+                }
+                while let Some(digit) = left.peek().and_then(|next| next.to_digit(10)) {
+                    let longer = group * 10 + usize::try_from(digit).ok()?;
+                    if longer > groups {
+                        break;
+                    }
+                    group = longer;
+                    left.next();
+                }
+                result.push_str(found.get(group).map_or("", |part| part.as_str()));
+            }
+            _ => result.push(c),
+        }
+    }
+    Some(())
+}
+
+/// Body of a fuzz target: any bytes as rules and a subject.
+pub(crate) fn fuzz(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let (rules, subject) = text.split_once('\n').unwrap_or((&text, "CN=a,O=b"));
+    if let Ok(rules) = Rules::read(Some(rules)) {
+        rules.name(subject);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const ALICE: &str = "CN=Alice,OU=clients,O=Example";
+
+    #[test]
+    fn names_are_made_as_apache_kafka_makes_them() {
+        for (rules, subject, expected) in [
+            (None, ALICE, Some(ALICE)),
+            (Some("DEFAULT"), ALICE, Some(ALICE)),
+            (Some("RULE:^CN=([^,]+),OU=clients,.*$/$1/L,DEFAULT"), ALICE, Some("alice")),
+            (Some("RULE:^CN=([^,]+),OU=clients,.*$/$1/L,DEFAULT"), "CN=B,O=x", Some("CN=B,O=x")),
+            (Some("RULE:^CN=(.*?),OU=(.*?),.*$/$1@$2/U"), ALICE, Some("ALICE@CLIENTS")),
+            (Some("RULE:^CN=(.*?),.*$/$1@$4/"), ALICE, Some("Alice@$4")),
+            (Some("RULE:^CN=(.*?),.*$/$12/"), ALICE, Some("Alice2")),
+            (Some(r"RULE:^CN=(.*?),.*$/a\/$1\$/"), ALICE, Some("a/Alice$")),
+            (Some("RULE:^CN=Bob,.*$/bob/"), ALICE, None),
+            (Some("RULE:^CN=Bob,.*$/bob/ ,  RULE:.*clients.*/x/"), ALICE, Some("x")),
+            (Some("RULE:CN=/x/"), ALICE, None),
+            (Some("RULE:.*/x/"), ALICE, Some("xx")),
+            (Some(""), ALICE, None),
+        ] {
+            let name = Rules::read(rules).expect("readable").name(subject);
+            assert_eq!(name.as_deref(), expected, "{rules:?}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_rule_is_refused() {
+        for text in ["DEFAULTS", "RULE:a", "RULE:a/b", "RULE:(/b/", "x,DEFAULT", "RULE:a/b/LU"] {
+            assert!(Rules::read(Some(text)).is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_rules_are_read_or_refused(text: String, pattern in "[.*$a-c()=^]*", with in "[$0-9x\\\\]*") {
+            fuzz(text.as_bytes());
+            fuzz(format!("RULE:{pattern}/{with}/L\nabc=a").as_bytes());
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Bodies of fuzz targets: any bytes as what somebody who is not logged in can send, or as what stands
+//! in a settings file.
+
+use super::oauthbearer::jwk;
+use super::oauthbearer::jwt::Token;
+use super::scram::First;
+use super::{jaas, oauthbearer};
+use crate::{principal_mapper, tls};
+
+/// Any bytes as the value of `sasl.jaas.config`.
+pub fn jaas(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    if let Ok(module) = jaas::read(&text) {
+        assert!(text.contains(';'), "an entry ends with a semicolon: {module:?}");
+    }
+}
+
+/// Any bytes as a SCRAM client's first message.
+pub fn scram(data: &[u8]) {
+    if let Some(first) = First::read(data) {
+        assert!(data.starts_with(b"n,") && !first.user.is_empty(), "{first:?}");
+    }
+}
+
+/// Any bytes as an OAUTHBEARER client's message, as a token, and as an issuer's keys.
+pub fn token(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let shown = oauthbearer::read(data).map_or(&*text, |(_, token)| token);
+    if let Ok(token) = Token::read(shown) {
+        assert!(shown.starts_with(token.signed));
+        token.time_ms("exp").unwrap_or_default();
+    }
+    jwk::KeySet::read(&text).unwrap_or_default();
+}
+
+/// Any bytes as `ssl.principal.mapping.rules` and a certificate's subject.
+pub fn rules(data: &[u8]) {
+    principal_mapper::fuzz(data);
+}
+
+/// Any bytes as a file with keys or certificates: PKCS#12, JKS or PEM.
+pub fn store(data: &[u8]) {
+    tls::fuzz(data);
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_bodies_hold_for_whatever_comes(data: Vec<u8>, text in "[ -~\n]*") {
+            for body in [jaas, scram, token, rules, store] {
+                body(&data);
+                body(text.as_bytes());
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Public keys as issuers publish them (JSON Web Keys), and signatures by them.
+
+use base64::Engine;
+use serde_json::Value;
+
+use super::jwt::{Object, Token};
+use crate::base64_engines::OF_TOKENS;
+use crate::tls::PublicKey;
+
+/// One key that signatures can be checked with.
+#[derive(Debug, PartialEq, Eq)]
+struct Key {
+    id: Option<String>,
+    /// The one algorithm that it is for, if it says so.
+    algorithm: Option<String>,
+    material: PublicKey,
+}
+
+/// All keys of an issuer.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeySet(Vec<Key>);
+
+impl KeySet {
+    /// Reads `{"keys": […]}`. Keys of kinds that are not known here are passed over.
+    pub(crate) fn read(text: &str) -> Result<Self, String> {
+        let set: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let keys = set.get("keys").and_then(Value::as_array).ok_or("there is no list of keys")?;
+        let usable: Vec<Key> =
+            keys.iter().filter_map(Value::as_object).filter_map(Key::read).collect();
+        if usable.is_empty() {
+            return Err("there is no key that can check signatures".to_owned());
+        }
+        Ok(Self(usable))
+    }
+
+    /// Whether one of them has signed a token. `None` when the token names a key that is not there.
+    pub(super) fn have_signed(&self, token: &Token<'_>) -> Option<bool> {
+        let named = token.header.get("kid").and_then(Value::as_str);
+        let is_meant = |key: &&Key| named.is_none() || key.id.as_deref() == named;
+        let mut meant = self.0.iter().filter(is_meant).peekable();
+        meant.peek()?;
+        let algorithm = token.header.get("alg").and_then(Value::as_str).unwrap_or_default();
+        Some(meant.any(|key| key.has_signed(algorithm, token)))
+    }
+}
+
+impl Key {
+    fn read(object: &Object) -> Option<Self> {
+        let text = |name: &str| object.get(name).and_then(Value::as_str);
+        let bytes = |name: &str| OF_TOKENS.decode(text(name)?).ok();
+        if text("use").is_some_and(|purpose| purpose != "sig") {
+            return None;
+        }
+        // An uncompressed point, of which each half has its full length.
+        let point = |half: usize| {
+            let (x, y) = (bytes("x")?, bytes("y")?);
+            (x.len() == half && y.len() == half).then(|| [&[4], &*x, &*y].concat())
+        };
+        let material = match (text("kty")?, text("crv")) {
+            ("RSA", _) => {
+                let unsigned = |name| {
+                    let number: Vec<u8> = bytes(name)?;
+                    Some(number.into_iter().skip_while(|byte| *byte == 0).collect())
+                };
+                PublicKey::Rsa { modulus: unsigned("n")?, exponent: unsigned("e")? }
+            }
+            ("EC", Some("P-256")) => PublicKey::P256(point(32)?),
+            ("EC", Some("P-384")) => PublicKey::P384(point(48)?),
+            ("EC", Some("P-521")) => PublicKey::P521(point(66)?),
+            ("OKP", Some("Ed25519")) => PublicKey::Ed25519(bytes("x")?),
+            _ => return None,
+        };
+        let owned = |name| text(name).map(str::to_owned);
+        Some(Self { id: owned("kid"), algorithm: owned("alg"), material })
+    }
+
+    fn has_signed(&self, algorithm: &str, token: &Token<'_>) -> bool {
+        if self.algorithm.as_ref().is_some_and(|only| only != algorithm) {
+            return false;
+        }
+        self.material.has_signed(algorithm, token.signed.as_bytes(), &token.signature)
+    }
+}

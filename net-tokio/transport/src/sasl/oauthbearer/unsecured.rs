@@ -1,0 +1,126 @@
+//! Tokens that nobody signed, which Apache Kafka takes where no other class is named
+//! (`OAuthBearerUnsecuredValidatorCallbackHandler`). Whoever makes one is who it says.
+
+use serde_json::Value;
+
+use super::jwt::Token;
+use super::{Claims, Invalid};
+use crate::sasl::jaas::Module;
+
+/// What is asked of them.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Unsigned {
+    user_claim: String,
+    scope_claim: String,
+    required_scope: Vec<String>,
+    skew_ms: i64,
+}
+
+impl Unsigned {
+    /// By the options of a JAAS line.
+    pub(crate) fn of(module: &Module) -> Result<Self, String> {
+        let option = |name: &str| {
+            let value = module.options.get(&format!("unsecuredValidator{name}"));
+            value.map(|value| value.trim()).filter(|value| !value.is_empty())
+        };
+        let skew = option("AllowableClockSkewMs").unwrap_or("0");
+        let skew_ms = skew.parse().ok().filter(|ms| (0..=i64::from(i32::MAX)).contains(ms));
+        Ok(Self {
+            user_claim: option("PrincipalClaimName").unwrap_or("sub").to_owned(),
+            scope_claim: option("ScopeClaimName").unwrap_or("scope").to_owned(),
+            required_scope: words(option("RequiredScope").unwrap_or_default()),
+            skew_ms: skew_ms.ok_or_else(|| {
+                format!("unsecuredValidatorAllowableClockSkewMs: `{skew}` is no number of ms")
+            })?,
+        })
+    }
+
+    pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
+        let token = Token::read(token)?;
+        if token.header.get("alg").and_then(Value::as_str) != Some("none") {
+            return Err("it is signed, and no keys are known to check that with".into());
+        }
+        if !token.signature.is_empty() {
+            return Err("it has a signature and says that it has none".into());
+        }
+        let user = token.text(&self.user_claim).filter(|user| !user.trim().is_empty());
+        let user = user.ok_or("it names nobody")?.to_owned();
+        let ends_at_ms = token.time_ms("exp")?.ok_or("it has no end")?;
+        let issued_at_ms = token.time_ms("iat")?;
+        if now_ms.saturating_sub(self.skew_ms) >= ends_at_ms {
+            return Err("it has ended".into());
+        }
+        if issued_at_ms.is_some_and(|issued| issued > now_ms.saturating_add(self.skew_ms)) {
+            return Err("it was issued in the future".into());
+        }
+        if issued_at_ms.is_some_and(|issued| issued >= ends_at_ms) {
+            return Err("it was issued after its end".into());
+        }
+        let scope = match token.claims.get(&self.scope_claim) {
+            Some(Value::String(scope)) => words(scope),
+            Some(Value::Array(scopes)) => {
+                scopes.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+            }
+            _ => Vec::new(),
+        };
+        if !self.required_scope.iter().all(|required| scope.contains(required)) {
+            return Err(Invalid::Scope(format!("[{}]", self.required_scope.join(", "))));
+        }
+        Ok(Claims { user, ends_at_ms })
+    }
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+
+    use super::*;
+    use crate::base64_engines::OF_TOKENS;
+
+    const NOW_MS: i64 = 1_000_000;
+
+    fn outcome(options: &str, header: &str, claims: &str) -> String {
+        let module = crate::sasl::jaas::read(&format!("a required {options};"));
+        let unsigned = Unsigned::of(&module.expect("readable")).expect("options");
+        let token = format!("{}.{}.", OF_TOKENS.encode(header), OF_TOKENS.encode(claims));
+        match unsigned.check(&token, NOW_MS) {
+            Ok(claims) => claims.user,
+            Err(Invalid::Token(reason) | Invalid::Scope(reason)) => reason,
+        }
+    }
+
+    #[test]
+    fn tokens_are_believed_as_far_as_they_hold_together() {
+        let none = r#"{"alg":"none"}"#;
+        let narrow = "unsecuredValidatorRequiredScope='a b' unsecuredValidatorPrincipalClaimName=n";
+        for (options, header, claims, expected) in [
+            ("", none, r#"{"sub":"olga","exp":1001}"#, "olga"),
+            ("", none, r#"{"sub":"olga","exp":1000}"#, "it has ended"),
+            (
+                "unsecuredValidatorAllowableClockSkewMs=1",
+                none,
+                r#"{"sub":"olga","exp":1000}"#,
+                "olga",
+            ),
+            ("", none, r#"{"sub":"olga","exp":1001,"iat":1000.5}"#, "it was issued in the future"),
+            ("", none, r#"{"sub":"olga"}"#, "it has no end"),
+            ("", none, r#"{"sub":" ","exp":1001}"#, "it names nobody"),
+            ("", none, r#"{"sub":"olga","exp":"later"}"#, "its exp is no time"),
+            (
+                "",
+                r#"{"alg":"RS256"}"#,
+                r#"{"sub":"olga","exp":1001}"#,
+                "it is signed, and no keys are known to check that with",
+            ),
+            (narrow, none, r#"{"n":"olga","exp":1001,"scope":"b a c"}"#, "olga"),
+            (narrow, none, r#"{"n":"olga","exp":1001,"scope":["a"]}"#, "[a, b]"),
+            (narrow, none, r#"{"n":"olga","exp":1001}"#, "[a, b]"),
+        ] {
+            assert_eq!(outcome(options, header, claims), expected, "{claims}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! PLAIN: a name and a password, compared with those of the listener's JAAS line.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use subtle::ConstantTimeEq;
+
+use super::jaas::Module;
+use super::{Passed, Refused};
+
+/// What an option's name begins with that has a user's password.
+const USER: &str = "user_";
+
+/// Users and their passwords.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Users(BTreeMap<String, String>);
+
+/// Tells no secrets.
+impl fmt::Debug for Users {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+impl Users {
+    pub(super) fn of(module: &Module) -> Self {
+        let user = |(name, password): (&String, &String)| {
+            Some((name.strip_prefix(USER)?.to_owned(), password.clone()))
+        };
+        Self(module.options.iter().filter_map(user).collect())
+    }
+
+    /// Checks `[AS] NUL USER NUL PASSWORD`.
+    pub(super) fn check(&self, token: &[u8]) -> Result<Passed, Refused> {
+        let text = String::from_utf8_lossy(token);
+        // What is behind a fourth counts for nothing.
+        let fields: Vec<&str> = text.split('\0').take(4).collect();
+        let [acts_as, user, password] = fields[..] else {
+            let count = fields.len();
+            return Err(Refused::Told(format!(
+                "Invalid SASL/PLAIN response: expected 3 tokens, got {count}"
+            )));
+        };
+        let refuse = |reason: &str| Err(Refused::Told(format!("Authentication failed: {reason}")));
+        if user.is_empty() {
+            return refuse("username not specified");
+        }
+        if password.is_empty() {
+            return refuse("password not specified");
+        }
+        let known = self.0.get(user);
+        if !known.is_some_and(|known| bool::from(known.as_bytes().ct_eq(password.as_bytes()))) {
+            return refuse("Invalid username or password");
+        }
+        if !acts_as.is_empty() && acts_as != user {
+            return refuse("Client requested an authorization id that is different from username");
+        }
+        Ok(Passed { answer: Vec::new(), user: user.to_owned(), ends_at_ms: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_user_with_the_right_password_passes() {
+        let module =
+            super::super::jaas::read("a required user_a=x username=b password=y user_c='';");
+        let users = Users::of(&module.expect("readable"));
+        for (token, expected) in [
+            ("\0a\0x", Ok("a")),
+            ("a\0a\0x", Ok("a")),
+            ("b\0a\0x", Err("different from username")),
+            ("\0a\0y", Err("Invalid username or password")),
+            ("\0b\0y", Err("Invalid username or password")),
+            ("\0c\0", Err("password not specified")),
+            ("\0\0x", Err("username not specified")),
+            ("a\0x", Err("expected 3 tokens, got 2")),
+            ("\0a\0x\0\0\0", Err("expected 3 tokens, got 4")),
+        ] {
+            match (users.check(token.as_bytes()), expected) {
+                (Ok(passed), Ok(user)) => assert_eq!(passed.user, user),
+                (Err(Refused::Told(reason)), Err(expected)) => {
+                    assert!(reason.contains(expected), "{reason}");
+                }
+                (found, _) => panic!("{token:?}: {found:?}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! SCRAM (RFC 5802), the broker's side: the client proves that it knows a password, of which the
+//! broker knows only what the proof is checked with.
+//!
+//! Messages have the form that Apache Kafka takes (`ScramMessages`): no channel binding, ASCII alone.
+
+use std::sync::LazyLock;
+
+use base64::Engine;
+use regex::Regex;
+use subtle::ConstantTimeEq;
+use verdict_core::access::{ScramCredential, ScramMechanism};
+
+use super::{Passed, Refused, Step};
+use crate::base64_engines::LENIENT;
+use crate::entropy::entropy;
+
+/// A client's first message.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct First {
+    pub(crate) user: String,
+    acts_as: String,
+    /// The client's nonce.
+    nonce: String,
+    /// What the proof covers of it.
+    bare: String,
+    /// Whether the name is a delegation token's.
+    is_token: bool,
+}
+
+const NAME: &str = r"(?:[\x01-\x7f&&[^=,]]|=2C|=3D)+";
+const NONCE: &str = r"[\x21-\x7e&&[^,]]+";
+const EXTENSION: &str = r"[A-Za-z]+=[\x01-\x7f&&[^,]]+";
+const BASE64: &str = "(?:[a-zA-Z0-9/+]{4})*(?:[a-zA-Z0-9/+]{3}=|[a-zA-Z0-9/+]{2}==)?";
+
+static FIRST: LazyLock<Regex> = LazyLock::new(|| {
+    let reserved = r"(?:m=[\x01-\x7f&&[^,]]+,)?";
+    let extensions = format!("((?:,{EXTENSION})*)");
+    pattern(&format!("n,(?:a=({NAME}))?,{reserved}n=({NAME}),r=({NONCE}){extensions}"))
+});
+static LAST: LazyLock<Regex> =
+    LazyLock::new(|| pattern(&format!("c=({BASE64}),r=({NONCE})(?:,{EXTENSION})*,p=({BASE64})")));
+
+fn pattern(whole: &str) -> Regex {
+    Regex::new(&format!(r"\A(?:{whole})\z")).expect("the pattern is a constant")
+}
+
+impl First {
+    pub(crate) fn read(token: &[u8]) -> Option<Self> {
+        let text = std::str::from_utf8(token).ok()?;
+        let found = FIRST.captures(text)?;
+        let part = |index| found.get(index).map_or("", |part| part.as_str());
+        let (name, nonce, extensions) = (part(2), part(3), part(4));
+        Some(Self {
+            user: name.replace("=2C", ",").replace("=3D", "="),
+            acts_as: part(1).to_owned(),
+            nonce: nonce.to_owned(),
+            bare: format!("n={name},r={nonce}{extensions}"),
+            is_token: extensions.split(',').any(|one| one.eq_ignore_ascii_case("tokenauth=true")),
+        })
+    }
+
+    /// The challenge for a user of whom this is known.
+    pub(super) fn challenge(
+        self,
+        mechanism: ScramMechanism,
+        credential: Option<ScramCredential>,
+    ) -> Result<(Step, Challenged), Refused> {
+        let Some(credential) = credential.filter(|_| !self.is_token) else {
+            return Err(Refused::Hidden);
+        };
+        if !self.acts_as.is_empty() && self.acts_as != self.user {
+            let reason = "Authentication failed: Client requested an authorization id that is \
+                          different from username";
+            return Err(Refused::Told(reason.to_owned()));
+        }
+        if credential.iterations < ScramMechanism::ITERATIONS_MIN {
+            return Err(Refused::Hidden);
+        }
+        let own = entropy().map_err(|_| Refused::Unanswered)?;
+        let nonce = format!("{}{own:032x}", self.nonce);
+        let (salt, iterations) = (LENIENT.encode(&credential.salt), credential.iterations);
+        let challenge = format!("r={nonce},s={salt},i={iterations}");
+        let signed = format!("{},{challenge}", self.bare);
+        let step = Step::Challenge(challenge.into_bytes());
+        Ok((step, Challenged { mechanism, user: self.user, nonce, signed, credential }))
+    }
+}
+
+/// A client that is to prove that it knows its password.
+#[derive(Debug)]
+pub(crate) struct Challenged {
+    mechanism: ScramMechanism,
+    user: String,
+    nonce: String,
+    /// The messages so far that the proof covers.
+    signed: String,
+    credential: ScramCredential,
+}
+
+impl Challenged {
+    /// Checks the proof.
+    pub(super) fn check(self, token: &[u8]) -> Result<Passed, Refused> {
+        let text = std::str::from_utf8(token).map_err(|_| Refused::Hidden)?;
+        let found = LAST.captures(text).ok_or(Refused::Hidden)?;
+        let (_, [binding, nonce, proof]) = found.extract();
+        let proof = LENIENT.decode(proof).map_err(|_| Refused::Hidden)?;
+        if nonce != self.nonce {
+            // The client is told of a wrong password, which leads nowhere.
+            if nonce.ends_with(&self.nonce) {
+                tracing::warn!(
+                    "a client repeats its nonce, as librdkafka before 2.6.1 does, and cannot log \
+                     in by SCRAM, whatever its password"
+                );
+            }
+            return Err(Refused::Hidden);
+        }
+        let signed = format!("{},c={binding},r={nonce}", self.signed);
+        let mask = self.mechanism.hmac(&self.credential.stored_key, signed.as_bytes());
+        if proof.len() != mask.len() {
+            return Err(Refused::Unanswered);
+        }
+        let key: Vec<u8> = proof.iter().zip(&mask).map(|(one, other)| one ^ other).collect();
+        let is_right = self.mechanism.hash(&key).ct_eq(&self.credential.stored_key);
+        if !bool::from(is_right) {
+            return Err(Refused::Hidden);
+        }
+        let signature = self.mechanism.hmac(&self.credential.server_key, signed.as_bytes());
+        let answer = format!("v={}", LENIENT.encode(signature)).into_bytes();
+        Ok(Passed { answer, user: self.user, ends_at_ms: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn first_messages_are_taken_as_apache_kafka_takes_them() {
+        for (text, expected) in [
+            ("n,,n=sam,r=abc", Some(("sam", "", "n=sam,r=abc"))),
+            ("n,a=sam,n=sam,r=abc", Some(("sam", "sam", "n=sam,r=abc"))),
+            (
+                "n,,n=a=2Cb=3D2C,r=abc,tokenauth=false",
+                Some(("a,b=2C", "", "n=a=2Cb=3D2C,r=abc,tokenauth=false")),
+            ),
+            ("n,,m=x,n=sam,r=abc", Some(("sam", "", "n=sam,r=abc"))),
+            ("y,,n=sam,r=abc", None),
+            ("p=tls-unique,,n=sam,r=abc", None),
+            ("n,,n=,r=abc", None),
+            ("n,,n=a=b,r=abc", None),
+            ("n,,n=s\u{e4}m,r=abc", None),
+            ("n,,n=sam,r=", None),
+            ("n,,n=sam,r=abc\n", None),
+            ("hello", None),
+        ] {
+            let found = First::read(text.as_bytes());
+            let found = found.as_ref().map(|one| (&*one.user, &*one.acts_as, &*one.bare));
+            assert_eq!(found, expected, "{text}");
+        }
+    }
+
+    use ScramMechanism::{Sha256, Sha512};
+
+    /// What is known of a user.
+    fn known(mechanism: ScramMechanism) -> ScramCredential {
+        ScramCredential::of_salted(mechanism, b"salt", b"salted", 4096)
+    }
+
+    /// What becomes of a client with a salted password, who may change its last message.
+    fn tried(salted: &[u8], change: impl Fn(String) -> String) -> Result<Passed, Refused> {
+        let first = First::read(b"n,,n=sam,r=abc").expect("well formed");
+        let (step, challenged) = first.challenge(Sha256, Some(known(Sha256)))?;
+        let Step::Challenge(challenge) = step else { panic!("{step:?}") };
+        let challenge = String::from_utf8(challenge).expect("ASCII");
+        let nonce = challenge[2..].split(',').next().expect("a nonce");
+        let last = format!("c=biws,r={nonce}");
+        let signed = format!("n=sam,r=abc,{challenge},{last}");
+        let key = Sha256.hmac(salted, b"Client Key");
+        let mask = Sha256.hmac(&Sha256.hash(&key), signed.as_bytes());
+        let proof: Vec<u8> = mask.iter().zip(key).map(|(mask, key)| mask ^ key).collect();
+        let text = change(format!("{last},p={}", LENIENT.encode(proof)));
+        challenged.check(text.as_bytes())
+    }
+
+    #[test]
+    fn only_who_knows_the_password_passes() {
+        let same = |text: String| text;
+        let passed = tried(b"salted", same).expect("the right password");
+        assert_eq!(passed.user, "sam");
+        assert!(passed.answer.starts_with(b"v="));
+        assert_eq!(tried(b"other", same), Err(Refused::Hidden));
+        let other_nonce = |text: String| text.replace("r=abc", "r=abd");
+        assert_eq!(tried(b"salted", other_nonce), Err(Refused::Hidden));
+        let repeated_nonce = |text: String| text.replace("r=abc", "r=abcabc");
+        assert_eq!(tried(b"salted", repeated_nonce), Err(Refused::Hidden));
+        let short = |text: String| format!("{}p=AAAA", text.split_once("p=").expect("a proof").0);
+        assert_eq!(tried(b"salted", short), Err(Refused::Unanswered));
+        assert_eq!(tried(b"salted", |_| "hello".to_owned()), Err(Refused::Hidden));
+    }
+
+    #[test]
+    fn who_is_unknown_or_weakly_hashed_learns_nothing() {
+        let first = || First::read(b"n,,n=sam,r=abc").expect("well formed");
+        let weak = ScramCredential { iterations: 4095, ..known(Sha512) };
+        for credential in [None, Some(weak)] {
+            let refused = first().challenge(Sha512, credential).expect_err("refused");
+            assert_eq!(refused, Refused::Hidden);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_message_is_read_or_refused(text: String, begin in "(n,,(n=[a-z=,]*)?)?") {
+            First::read(format!("{begin}{text}").as_bytes());
+            LAST.captures(&text);
+        }
+    }
+}

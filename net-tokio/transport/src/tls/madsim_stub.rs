@@ -1,0 +1,104 @@
+//! TLS where there is none: in a simulated network, whose sockets it does not know.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+use crate::config_error::Refusal;
+use crate::listeners::Protocol;
+use crate::properties::Scope;
+
+/// There is no encrypted connection.
+pub(crate) struct Encrypted(Infallible);
+
+/// There is no listener that speaks it.
+#[derive(Debug)]
+pub(crate) struct Tls(Infallible);
+
+/// Nobody's servers are trusted.
+#[derive(Clone, Debug)]
+pub(crate) struct Roots(Infallible);
+
+/// There are no signatures either.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum PublicKey {
+    Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
+    P256(Vec<u8>),
+    P384(Vec<u8>),
+    P521(Vec<u8>),
+    Ed25519(Vec<u8>),
+}
+
+impl PublicKey {
+    pub(crate) fn has_signed(&self, _: &str, _: &[u8], _: &[u8]) -> bool {
+        false
+    }
+}
+
+const ABSENT: &str = "there is no TLS in a simulated network";
+
+impl Tls {
+    pub(crate) fn read(
+        _: &str,
+        _: &Scope<'_>,
+        _: Protocol,
+        _: &mut Vec<String>,
+    ) -> Result<Self, Refusal> {
+        Err(Refusal::new("listeners", ABSENT))
+    }
+
+    pub(crate) async fn accept(
+        &self,
+        _: TcpStream,
+    ) -> Result<(Encrypted, Option<String>), (io::Error, TcpStream)> {
+        match self.0 {}
+    }
+
+    pub(crate) fn requires_certificates(&self) -> bool {
+        match self.0 {}
+    }
+
+    pub(crate) fn refresh(&self) {}
+
+    pub(crate) fn warn_of_expiry(&self) {}
+}
+
+impl Roots {
+    pub(crate) fn read(_: &Scope<'_>) -> Result<Self, Refusal> {
+        Err(Refusal::new("sasl.oauthbearer.jwks.endpoint.url", ABSENT))
+    }
+}
+
+pub(crate) fn fuzz(_: &[u8]) {}
+
+pub(crate) fn get(_: &str, roots: &Roots) -> Result<String, String> {
+    match roots.0 {}
+}
+
+impl AsyncRead for Encrypted {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        _: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.0 {}
+    }
+}
+
+impl AsyncWrite for Encrypted {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, _: &[u8]) -> Poll<io::Result<usize>> {
+        match self.0 {}
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.0 {}
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.0 {}
+    }
+}

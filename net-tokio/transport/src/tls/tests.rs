@@ -1,0 +1,104 @@
+//! Keys, certificates and names in all forms that people have them in, made by `tests/stores/make.sh`.
+
+use std::fs;
+use std::path::Path;
+
+use super::*;
+
+fn file(name: &str) -> Vec<u8> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/stores").join(name);
+    fs::read(path).expect("a file")
+}
+
+fn passwords(store: &str) -> keystores::Passwords {
+    keystores::Passwords { store: Some(store.to_owned()), key: None }
+}
+
+fn text(name: &str) -> String {
+    String::from_utf8(file(name)).expect("PEM is text")
+}
+
+#[test]
+fn one_key_is_found_in_every_form() {
+    let plain = keystores::identity_of_pem(&text("server.pem"), &passwords("")).expect("readable");
+    for name in [
+        "openssl.p12",
+        "openssl-legacy.p12",
+        "keytool.p12",
+        "keytool-legacy.p12",
+        "keytool.jks",
+        "encrypted.pem",
+    ] {
+        let found = if name.ends_with("pem") {
+            let key = Some("changeit".to_owned());
+            let passwords = keystores::Passwords { store: None, key };
+            vec![keystores::identity_of_pem(&text(name), &passwords).expect(name)]
+        } else {
+            keystores::identities(&file(name), &passwords("changeit")).expect(name)
+        };
+        let [found] = &found[..] else { panic!("{name}: {} keys", found.len()) };
+        assert_eq!(found.chain[0], plain.chain[0], "{name}");
+        let provider = aws_lc_rs::default_provider();
+        let (key, chain) = (found.key.clone_key(), found.chain.clone());
+        let certified = rustls::sign::CertifiedKey::from_der(chain, key, &provider);
+        certified.expect(name).keys_match().expect("the key is the certificate's");
+    }
+}
+
+#[test]
+fn a_wrong_password_is_told() {
+    for name in ["openssl.p12", "openssl-legacy.p12", "keytool.p12", "keytool.jks"] {
+        let refused = keystores::identities(&file(name), &passwords("change")).expect_err(name);
+        assert!(refused.contains("password is wrong"), "{name}: {refused}");
+    }
+    let refused = keystores::identity_of_pem(&text("encrypted.pem"), &passwords("changeit"));
+    assert!(refused.expect_err("no key password").contains("set ssl.key.password"));
+    let refused = keystores::identities(&file("server.pem"), &passwords("changeit"));
+    assert!(refused.expect_err("PEM").contains("set its type to PEM"));
+}
+
+#[test]
+fn authorities_are_found_where_keytool_puts_them() {
+    let ca = keystores::trusted_of_pem(&text("ca.pem")).expect("readable");
+    for name in ["trust.p12", "trust.jks"] {
+        let trusted = keystores::trusted(&file(name), &passwords("changeit")).expect(name);
+        assert_eq!(trusted, ca, "{name}");
+    }
+    // Java trusts a certificate whose key it has, too.
+    let own = keystores::trusted(&file("keytool.jks"), &passwords("changeit")).expect("readable");
+    assert_eq!(own.len(), 1);
+}
+
+#[test]
+fn subjects_are_written_as_java_writes_them() {
+    let expected = text("names.tsv");
+    let lines: Vec<(&str, &str)> =
+        expected.lines().map(|line| line.split_once('\t').expect("two columns")).collect();
+    assert!(lines.len() > 2);
+    for (name, expected) in lines {
+        let certificates = keystores::trusted_of_pem(&text(name)).expect("readable");
+        assert_eq!(
+            distinguished_name::subject(&certificates[0]).as_deref(),
+            Some(expected),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_certificate_is_warned_of_a_month_before_its_end() {
+    let own = &keystores::trusted_of_pem(&text("server.pem")).expect("readable")[0];
+    let (_, read) = x509_parser::parse_x509_certificate(own).expect("readable");
+    let end = read.validity().not_after.timestamp();
+    const DAY_S: i64 = 24 * 60 * 60;
+    for (before_s, expected) in [
+        (31 * DAY_S, None),
+        (30 * DAY_S - 1, Some("ends in 29 days")),
+        (1, Some("ends in 0 days")),
+        (-1, Some("has ended")),
+    ] {
+        let warning = expiry::warning(own, end - before_s).unwrap_or_default();
+        assert!(warning.contains(expected.unwrap_or_default()), "{warning}");
+        assert_eq!(warning.is_empty(), expected.is_none(), "{warning}");
+    }
+}

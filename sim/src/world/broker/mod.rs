@@ -1,0 +1,775 @@
+//! A simulated broker: a node, its disk, its clock, its end of the connections.
+
+mod deaths;
+mod of_several;
+mod tampering;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use verdict_core::clean::JobDone;
+use verdict_core::config::{BrokerConfig, Durability};
+use verdict_core::io::{ConnId, FileError, FileOp, Input, Lane, Output, RequestId, Ticket};
+use verdict_core::marks::Mark;
+use verdict_core::node::Node;
+use verdict_core::time::{Now, Timestamp};
+use verdict_core::txn::OpenTransaction;
+use verdict_core::wire::Request;
+use verdict_page::Kind;
+
+use self::deaths::Moment;
+use super::env::{EPOCH_MS, Env};
+use super::names::{answer_numbers, api_name};
+use super::pins::{Act, Harm};
+use super::plan::set_property;
+use super::queue::Happening;
+use super::turns::Turns;
+use super::{named_files, shadow};
+use crate::choices::{Choices, Fault, Label};
+use crate::disk::{DiskFault, SimDisk, op_name, op_path};
+use crate::history::Event;
+use crate::marks;
+use crate::trace::{What, hash_bytes, mix};
+
+/// One request that waits its turn: a connection hands them over one at a time.
+type Waiting = (u32, i16, Box<Request>);
+
+/// How far a node is with stopping in order.
+#[derive(Clone, Copy, Debug, Default)]
+enum Stopping {
+    #[default]
+    No,
+    Asked,
+    Done,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Connection {
+    busy: Option<RequestId>,
+    waiting: VecDeque<Waiting>,
+}
+
+/// Leaves of a write to the journal the first frames: a frame's length is at its byte 4, without
+/// the 36 bytes of its header.
+fn tear(op: &mut FileOp, frames: u64) {
+    let FileOp::Write { data, .. } = op else { return };
+    let all: Vec<u8> = data.iter().flat_map(|part| part.iter().copied()).collect();
+    let mut end = 0;
+    for _ in 0..frames {
+        let Some(&[a, b, c, d]) = all.get(end + 4..end + 8) else { break };
+        end += 36 + u32::from_be_bytes([a, b, c, d]) as usize;
+    }
+    *data = vec![all[..end.min(all.len())].to_vec().into()];
+}
+
+/// Whether the protocol protects a request from arriving after its sender has gone on. EndTxn and
+/// TxnOffsetCommit of old would end, or join, the next transaction of the same epoch (what KIP-890
+/// repairs), AddPartitionsToTxn and AddOffsetsToTxn would begin one, OffsetCommit would put an
+/// older offset back, and ConsumerGroupHeartbeat would join, leave, or let go of partitions again.
+pub(super) fn is_protected(request: &Request, version: i16) -> bool {
+    match request {
+        Request::EndTxn(_) | Request::TxnOffsetCommit(_) => version >= 5,
+        // Of brokers: they add with the epoch of the transaction, or only look.
+        Request::AddPartitionsToTxn(_) => version >= 4,
+        Request::AddOffsetsToTxn(_) | Request::OffsetCommit(_) => false,
+        // Of a transaction below version 2, or without the version, the leader cannot be strict.
+        Request::WriteTxnMarkers(request) => {
+            version >= 2 && request.markers.iter().all(|marker| marker.transaction_version >= 2)
+        }
+        // A late one moves a level again that has been moved back meanwhile.
+        Request::ConsumerGroupHeartbeat(_) | Request::UpdateFeatures(_) => false,
+        // Or a right is given again that was taken.
+        Request::CreateAcls(_) | Request::DeleteAcls(_) => false,
+        _ => true,
+    }
+}
+
+/// What a broker is to the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// There are none.
+    Sole,
+    /// The world says who leads what, and keeps the logs.
+    Member,
+    /// All of them keep their logs in a bucket.
+    InBucket,
+}
+
+/// A broker.
+#[derive(Clone, Debug)]
+pub(super) struct Broker {
+    pub(super) index: usize,
+    pub(super) node: Option<Node>,
+    pub(super) disk: SimDisk,
+    pub(super) life: u32,
+    pub(super) ready: bool,
+    pub(super) faulted: Option<String>,
+    /// Where power may be lost: its turns.
+    turns: Turns,
+    /// A write to the journal failed in this life: what it left there may turn up in the next one.
+    journal_failed: bool,
+    pub(super) inputs: u64,
+    config: BrokerConfig,
+    /// How clients call themselves.
+    client_id: Arc<str>,
+    role: Role,
+    /// Bits of its disk, which is not the only copy, have turned.
+    has_rot: bool,
+    /// `group.max.size` from the second life on.
+    later_group_size: Option<i32>,
+    /// Properties that every second life has otherwise.
+    later: Vec<(String, String)>,
+    /// What is persisted in this life is durable.
+    syncs: bool,
+    started_us: u64,
+    wall_jump_ms: i64,
+    highest_jump_ms: i64,
+    /// When the node wants its next tick, as of its last input.
+    due: Option<Timestamp>,
+    tick_at_us: Option<u64>,
+    ticks_in_a_row: (u64, u32),
+    paused_until_us: u64,
+    conns: BTreeMap<ConnId, Connection>,
+    /// Requests that wait their turn, on all connections.
+    waiting: usize,
+    requests: BTreeMap<RequestId, (ConnId, u32, &'static str)>,
+    next_request: u64,
+    inputs_to_live: Option<u64>,
+    /// How many markers cleaning had emptied when it was looked at last.
+    emptied: u64,
+    /// Cleaning emptied one in this life, and the node is to die of that.
+    dies_cleaned: bool,
+    /// The next death is one of the machine.
+    loses_power_next: bool,
+    marks_seen: u64,
+    crash_when_done: Option<(Ticket, u64)>,
+    stopping: Stopping,
+    /// What a scenario does to the disk before the next start.
+    pub(super) harms: Vec<Harm>,
+    /// An exam wants the next write to the journal to find no space.
+    pub(super) fails_next_turn: bool,
+}
+
+impl Broker {
+    /// Broker number `index`.
+    pub(super) fn new(index: usize, mut config: BrokerConfig, role: Role) -> Self {
+        // Every answer is short here.
+        config.verdict_sendfile_min_bytes = 1;
+        if role != Role::Sole {
+            config.node_id = index as i32 + 1;
+            config.advertised_host = format!("b{index}");
+            config.advertised_port = 9092 + index as i32;
+        }
+        Self {
+            role,
+            has_rot: false,
+            index,
+            node: None,
+            disk: SimDisk::default(),
+            life: 0,
+            ready: false,
+            faulted: None,
+            client_id: "sim".into(),
+            turns: Turns::default(),
+            journal_failed: false,
+            inputs: 0,
+            config,
+            later_group_size: None,
+            later: Vec::new(),
+            syncs: false,
+            started_us: 0,
+            wall_jump_ms: 0,
+            highest_jump_ms: 0,
+            due: None,
+            tick_at_us: None,
+            ticks_in_a_row: (0, 0),
+            paused_until_us: 0,
+            conns: BTreeMap::new(),
+            waiting: 0,
+            requests: BTreeMap::new(),
+            next_request: 1,
+            inputs_to_live: None,
+            emptied: 0,
+            dies_cleaned: false,
+            loses_power_next: false,
+            marks_seen: 0,
+            crash_when_done: None,
+            stopping: Stopping::No,
+            harms: Vec::new(),
+            fails_next_turn: false,
+        }
+    }
+
+    /// The same, with another `group.max.size` from the second life on.
+    pub(super) fn with_later_group_size(mut self, size: Option<i32>) -> Self {
+        self.later_group_size = size;
+        self
+    }
+
+    /// The same, with these properties, which can be set, in every second life.
+    pub(super) fn with_later(mut self, later: Vec<(String, String)>) -> Self {
+        self.later = later;
+        self
+    }
+
+    /// One of several.
+    fn is_member(&self) -> bool {
+        self.role != Role::Sole
+    }
+
+    /// From the next life on a setting is this one.
+    pub(super) fn configure(&mut self, name: &str, value: &str) {
+        set_property(&mut self.config, name, value).expect("an exam knows its settings");
+        self.later.retain(|(key, _)| key != name);
+        self.later_group_size = None;
+    }
+
+    /// It is told to stop, and comes back after that.
+    pub(super) fn stop(&mut self, env: &mut Env) {
+        self.stopping = Stopping::Asked;
+        self.handle(env, Input::Stop);
+    }
+
+    /// What its wall clock says, in ms.
+    pub(super) fn wall_ms(&self, env: &Env) -> i64 {
+        self.now(env).wall_ms
+    }
+
+    pub(super) fn paused_until_us(&self) -> u64 {
+        self.paused_until_us
+    }
+
+    fn now(&self, env: &Env) -> Now {
+        Now {
+            at: Timestamp(env.now_us - self.started_us),
+            wall_ms: EPOCH_MS + (env.now_us / 1_000) as i64 + self.wall_jump_ms,
+        }
+    }
+
+    /// Starts after the death that ended a life, if nothing else has started it.
+    pub(super) fn restart(&mut self, env: &mut Env, life: u32) {
+        if self.life == life && self.node.is_none() {
+            self.start(env);
+        }
+    }
+
+    /// A life begins.
+    pub(super) fn start(&mut self, env: &mut Env) {
+        self.upgrade(env);
+        self.started_us = env.now_us;
+        self.life += 1;
+        if let Some(size) = self.later_group_size.filter(|_| self.life > 1) {
+            self.config.group_max_size = size;
+        }
+        self.ready = false;
+        self.journal_failed = false;
+        if self.faulted.take().is_some() && self.has_rot {
+            self.say(env, || "gets an empty disk for the rotten one".to_owned());
+            self.disk = SimDisk::default();
+            self.has_rot = false;
+        }
+        self.due = None;
+        self.tick_at_us = None;
+        let entropy = |env: &mut Env| u128::from(env.choices.below(Label::Entropy, u32::MAX));
+        self.config.entropy =
+            (0..4).fold(u128::from(self.life), |all, _| (all << 32) ^ entropy(env));
+        if self.role == Role::InBucket {
+            // Its data directory is a cache. No two processes draw the same, dull as they may be.
+            self.disk = SimDisk::default();
+            self.config.entropy ^= (self.index as u128) << 96;
+        }
+        let config = self.config_of_life();
+        self.syncs = config.verdict_durability == Durability::Fsync;
+        self.node = Some(match self.role {
+            Role::Sole => Node::new(config),
+            Role::Member => Node::member(config),
+            Role::InBucket => Node::in_bucket(config),
+        });
+        self.plan_death(env);
+        self.head(env, Kind::Note, || "starts".to_owned());
+        self.handle(env, Input::Start);
+    }
+
+    /// The settings that this life begins with.
+    fn config_of_life(&self) -> BrokerConfig {
+        let mut config = self.config.clone();
+        for (key, value) in self.later.iter().filter(|_| self.life.is_multiple_of(2)) {
+            set_property(&mut config, key, value).expect("the world has tried them");
+        }
+        config
+    }
+
+    /// Comes back as a newer version, now and then, with what its features allow at most.
+    fn upgrade(&mut self, env: &mut Env) {
+        let rate = env.profile.rate(Fault::Upgraded);
+        if self.life > 0 && env.choices.chance(Label::Upgrade, rate) {
+            self.say(env, || "comes back with transaction.version 2".to_owned());
+            env.profile.set(Fault::Upgraded, 0);
+            // The highest level there is: it cannot be refused.
+            let _ = self.config.set("verdict.feature.transaction.version", "2");
+            env.note_level(2);
+        }
+    }
+
+    /// Nobody kills this node any more.
+    pub(super) fn heal(&mut self, env: &mut Env) {
+        self.inputs_to_live = None;
+        if core::mem::replace(&mut self.wall_jump_ms, self.highest_jump_ms) != self.wall_jump_ms {
+            env.history.push(env.now_us, 0, Event::ClockJumped);
+        }
+        self.disk.fill_until(0);
+        if self.faulted.is_some() {
+            self.crash(env, 10_000);
+        }
+    }
+
+    /// An operator looks at the node, as it may be done at any moment. What hides records from
+    /// read_committed has an owner that can end it, or somebody would have to.
+    fn watch(&self) {
+        let Some(node) = self.node.as_ref().filter(|_| self.ready && !self.is_member()) else {
+            return;
+        };
+        let seen = node.view().figures();
+        for held in &seen.held {
+            let is_its = |open: &OpenTransaction| open.producer_id == held.producer.producer_id;
+            let has_owner = !seen.knows_transactions || seen.transactions.iter().any(is_its);
+            assert!(has_owner, "nobody will end {held:?}");
+        }
+    }
+
+    /// The node dies now and comes back after so many microseconds.
+    pub(super) fn crash(&mut self, env: &mut Env, back_after_us: u64) {
+        self.look_at_turns(env);
+        self.watch();
+        if self.node.take().is_none() {
+            return;
+        }
+        self.head(env, Kind::Crash, || format!("dies, back in {back_after_us} us"));
+        env.trace.event(env.now_us, What::Life, [0, self.life.into(), back_after_us, 0]);
+        env.history.push(env.now_us, 0, Event::Crashed);
+        self.ready = false;
+        self.lose(env);
+        env.note_death();
+        self.tamper(env);
+        self.requests.clear();
+        self.waiting = 0;
+        for conn in core::mem::take(&mut self.conns).into_keys() {
+            env.break_link(conn);
+        }
+        let restart = Happening::Restart { broker: self.index, life: self.life };
+        env.queue.push(env.now_us + back_after_us.max(1), restart);
+    }
+
+    pub(super) fn arrive(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        version: i16,
+        request: Box<Request>,
+    ) {
+        let late_produce = matches!(&*request, Request::Produce(produce)
+            if env.forgets_producers || env.is_private(produce));
+        if env.is_dead(conn) {
+            return env.note_lost(conn, corr);
+        }
+        if env.was_reset(conn) && (late_produce || !is_protected(&request, version)) {
+            return env.note_lost(conn, corr);
+        }
+        if self.node.is_none() {
+            env.note_lost(conn, corr);
+            return env.break_link(conn);
+        }
+        env.trace.tell(|teller| teller.arrives(env.now_us, (conn, corr, false)));
+        env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
+        let connection = self.conns.entry(conn).or_default();
+        if connection.busy.is_some() {
+            connection.waiting.push_back((corr, version, request));
+            self.waiting += 1;
+        } else {
+            self.hand_over(env, conn, (corr, version, request));
+        }
+    }
+
+    fn hand_over(&mut self, env: &mut Env, conn: ConnId, (corr, version, request): Waiting) {
+        let id = RequestId(self.next_request);
+        self.next_request += 1;
+        let api = api_name(&request);
+        env.note_begun(self.index, (conn, corr), &request);
+        self.requests.insert(id, (conn, corr, api));
+        self.conns.entry(conn).or_default().busy = Some(id);
+        self.say(env, || {
+            let about = super::names::request_text(&request);
+            format!("< {api} v{version} of connection {}{about}", conn.0)
+        });
+        env.trace.event(
+            env.now_us,
+            What::Input,
+            [1, conn.0, corr.into(), hash_bytes(api.as_bytes())],
+        );
+        if let Some(principal) = env.principal(conn) {
+            self.handle(env, Input::LoggedIn { conn, principal });
+        }
+        let client_id = Arc::clone(&self.client_id);
+        self.handle(env, Input::Request { id, conn, version, client_id, request: *request });
+    }
+
+    pub(super) fn conn_closed(&mut self, env: &mut Env, conn: ConnId) {
+        env.forget_link(conn);
+        if let Some(gone) = self.conns.remove(&conn) {
+            self.waiting -= gone.waiting.len();
+            gone.waiting.iter().for_each(|(corr, ..)| env.note_lost(conn, *corr));
+            self.requests.retain(|_, (of, ..)| *of != conn);
+            self.handle(env, Input::ConnectionClosed { conn });
+        }
+    }
+
+    pub(super) fn tick(&mut self, env: &mut Env) {
+        self.tick_at_us = None;
+        match self.due {
+            Some(due) if due <= self.now(env).at => {
+                let (at, count) = self.ticks_in_a_row;
+                self.ticks_in_a_row =
+                    if at == env.now_us { (at, count + 1) } else { (env.now_us, 1) };
+                assert!(self.ticks_in_a_row.1 < 10_000, "the timer of a node does not move on");
+                self.handle(env, Input::Tick);
+            }
+            Some(due) => self.plan_tick(env, due),
+            None => {}
+        }
+    }
+
+    pub(super) fn file_done(&mut self, env: &mut Env, lane: Lane) {
+        let done = self.disk.complete(env.now_us, lane, &env.profile, &mut env.choices);
+        let Some((ticket, op, result)) = done else { return };
+        if let Err(error) = &result {
+            let text = || format!("{} {} fails: {error}", op_name(&op), op_path(&op));
+            if *error == FileError::NotFound {
+                // As whoever starts for the first time expects.
+                self.say(env, text);
+            } else {
+                self.mark(env, Kind::Fault, text);
+            }
+            self.journal_failed |= lane == Lane::Journal && matches!(op, FileOp::Write { .. });
+        }
+        env.trace.event(env.now_us, What::File, [ticket.0, result.is_ok().into(), 0, 0]);
+        if let Some((_, back_us)) = self.crash_when_done.take_if(|(pinned, _)| *pinned == ticket) {
+            return self.crash(env, back_us);
+        }
+        self.handle(env, Input::FileDone { ticket, result });
+    }
+
+    pub(super) fn job_done(&mut self, env: &mut Env, ticket: Ticket, done: JobDone) {
+        env.trace.event(env.now_us, What::Input, [3, ticket.0, done.piece.is_ok().into(), 0]);
+        self.handle(env, Input::JobDone { ticket, done });
+    }
+
+    fn handle(&mut self, env: &mut Env, input: Input) {
+        if self.node.is_none() {
+            return;
+        }
+        self.clock_faults(env);
+        let stops = env.choices.chance(Label::Stop, env.profile.rate(Fault::Stopped));
+        self.inputs += 1;
+        if self.is_member()
+            && env.choices.chance(Label::LeaderMoves, env.profile.rate(Fault::LeaderMoves))
+        {
+            env.move_something();
+        }
+        self.may_die_cleaned(env);
+        let mut outputs_to_live = self.doomed(env);
+        let now = self.now(env);
+        let rotated = marks::count(Mark::TxnPidRotated);
+        if let Some(node) = &mut self.node {
+            node.handle(now, input);
+        }
+        self.tell_state(env, now);
+        if marks::count(Mark::TxnPidRotated) > rotated {
+            self.may_die_soon(env);
+        }
+        loop {
+            match self.pinned_mark(env) {
+                Some(Act::Crash(back_us)) => return self.crash(env, back_us),
+                Some(act) => env.queue.push(env.now_us, Happening::Pinned { act }),
+                None => {}
+            }
+            if let Some(left) = &mut outputs_to_live {
+                if *left == 0 {
+                    let back_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+                    return self.crash(env, back_us);
+                }
+                *left -= 1;
+            }
+            let Some(output) = self.node.as_mut().and_then(|node| node.poll_output(now)) else {
+                break;
+            };
+            self.tell_state(env, now);
+            self.output(env, output);
+            if self.node.is_none() {
+                return;
+            }
+        }
+        if outputs_to_live.is_some() {
+            let back_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+            return self.crash(env, back_us);
+        }
+        self.look_at_turns(env);
+        self.due = self.node.as_ref().and_then(Node::next_timeout);
+        if let Some(due) = self.due {
+            self.plan_tick(env, due);
+        }
+        if env.choices.chance(Label::Shadow, env.profile.rate(Fault::Shadow)) {
+            self.recover_beside(env);
+            self.turns.look_away();
+        }
+        self.next_requests(env);
+        if stops && !matches!(self.stopping, Stopping::Asked) {
+            self.stopping = Stopping::Asked;
+            self.say(env, || "is to stop".to_owned());
+            self.handle(env, Input::Stop);
+        }
+    }
+
+    /// What another node would serve, had this one lost power now; in a cluster, what a member
+    /// would that leads from now on.
+    fn recover_beside(&self, env: &mut Env) {
+        let wall_ms = self.now(env).wall_ms;
+        let events = match (env.bucket(), &env.cluster) {
+            (Some(bucket), _) => {
+                shadow::take_over(&self.config, bucket.clone(), wall_ms, env.parts)
+            }
+            (_, Some(cluster)) => {
+                shadow::lead(&self.config, cluster.committed(), wall_ms, env.parts)
+            }
+            _ => shadow::recover(&self.config, &self.disk, wall_ms, env.parts),
+        };
+        for event in events {
+            env.history.push(env.now_us, 0, event);
+        }
+    }
+
+    /// The node has stopped in order.
+    fn stopped(&mut self, env: &mut Env) {
+        // One that is told to stop before it serves, or that cannot write its last checkpoint,
+        // leaves its journal as it is. What a write that failed left in the journal is there behind
+        // the last checkpoint too, and its records come back over those that are changed on the
+        // disk meanwhile.
+        let orderly = self.ready && self.faulted.is_none() && !self.journal_failed;
+        self.stopping = if orderly { Stopping::Done } else { Stopping::No };
+        let back_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+        self.crash(env, back_us);
+    }
+
+    /// Whether this input is the last one, and after how many outputs of it the node dies.
+    fn doomed(&mut self, env: &mut Env) -> Option<u32> {
+        let mut dies = env.choices.chance(Label::Crash, env.profile.rate(Fault::Crash));
+        if let Some(left) = &mut self.inputs_to_live {
+            *left -= 1;
+            dies |= *left == 0;
+        }
+        if !dies {
+            return None;
+        }
+        self.inputs_to_live = None;
+        Some(env.choices.below(Label::CrashOutput, 8))
+    }
+
+    fn pinned_mark(&mut self, env: &mut Env) -> Option<Act> {
+        if env.pins.is_empty() || self.marks_seen == marks::total() {
+            return None;
+        }
+        self.marks_seen = marks::total();
+        env.pins.marks(|mark: Mark| marks::count(mark))
+    }
+
+    fn clock_faults(&mut self, env: &mut Env) {
+        if env.choices.chance(Label::ClockJumps, env.profile.rate(Fault::ClockJump)) {
+            // Even picks go forward, odd ones back; the lower the nearer.
+            let pick = i64::from(env.choices.below(Label::ClockJump, 20_000));
+            let by_ms = if pick % 2 == 0 { pick / 2 } else { -(pick / 2) - 1 };
+            self.jump(env, by_ms);
+        }
+        if env.choices.chance(Label::NodePaused, env.profile.rate(Fault::NodePaused)) {
+            let us = env.choices.between(Label::NodePause, 10_000, 3_000_000);
+            self.head(env, Kind::Fault, || format!("is paused for {us} us"));
+            self.paused_until_us = env.now_us + us;
+        }
+    }
+
+    pub(super) fn jump(&mut self, env: &mut Env, by_ms: i64) {
+        self.head(env, Kind::Fault, || format!("wall clock jumps by {by_ms} ms"));
+        env.trace.event(env.now_us, What::Clock, [by_ms.cast_unsigned(), 0, 0, 0]);
+        self.wall_jump_ms += by_ms;
+        self.highest_jump_ms = self.highest_jump_ms.max(self.wall_jump_ms);
+        env.clocks_differ |= self.is_member();
+        env.history.push(env.now_us, 0, Event::ClockJumped);
+    }
+
+    fn output(&mut self, env: &mut Env, output: Output) {
+        match output {
+            Output::Respond { id, mut response } => {
+                let (code, number) = answer_numbers(&response);
+                let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
+                env.trace.event(env.now_us, What::Output, numbers);
+                if let Err(what) = named_files::fill(&mut response, &self.disk) {
+                    env.history.push(env.now_us, 0, Event::Misnamed { what });
+                }
+                if let Some((conn, corr, api)) = self.finish(id) {
+                    self.say(env, || {
+                        let about = super::names::answer_text(&response);
+                        format!("> {api} code {code} to connection {}{about}", conn.0)
+                    });
+                    env.respond(conn, corr, api, response);
+                }
+            }
+            Output::Silent { id } => {
+                self.finish(id);
+            }
+            Output::Disconnect { id, reason } => {
+                if let Some((conn, ..)) = self.finish(id) {
+                    self.say(env, || format!("closes connection {}: {reason}", conn.0));
+                    env.break_link(conn);
+                }
+            }
+            Output::File { ticket, op } => self.submit(env, ticket, op),
+            Output::Cluster(output) => self.cluster_output(env, output),
+            Output::Job { ticket, job } => {
+                // In line: a job is a pure function. When its result comes is drawn.
+                let done = Box::new(job.run());
+                let us = env.choices.between(Label::DiskLatency, 5, 3_000);
+                let (broker, life) = (self.index, self.life);
+                let happening = Happening::JobDone { broker, life, ticket, done };
+                env.queue.push(env.now_us + us, happening);
+            }
+            Output::Ready => {
+                self.ready = true;
+                env.member_is_ready(self.index);
+                self.mark(env, Kind::Ready, || "is ready".to_owned());
+                env.trace.event(env.now_us, What::Life, [1, self.life.into(), 0, 0]);
+                env.history.push(env.now_us, 0, Event::Served);
+                self.may_die_between(env, Moment::Started);
+                if let Some(Act::Crash(back_us)) = env.pins.ready() {
+                    self.crash(env, back_us);
+                }
+            }
+            Output::Fault { reason } => {
+                self.head(env, Kind::Fault, || format!("is at fault: {reason}"));
+                env.trace.event(env.now_us, What::Life, [2, self.life.into(), 0, 0]);
+                self.faulted = Some(reason);
+                let kill = Happening::Kill { broker: self.index, life: self.life };
+                let after = env.choices.between(Label::RestartDelay, 100_000, 2_000_000);
+                env.queue.push(env.now_us + after, kill);
+            }
+            Output::Stopped => self.stopped(env),
+        }
+    }
+
+    fn submit(&mut self, env: &mut Env, ticket: Ticket, mut op: FileOp) {
+        let data = if let FileOp::Write { position, data, .. } = &op {
+            data.iter().fold(*position, |hash, part| mix(hash, hash_bytes(part)))
+        } else {
+            0
+        };
+        let (name, path) = (op_name(&op), op_path(&op));
+        let path_hash = hash_bytes(path.as_bytes());
+        env.trace.event(
+            env.now_us,
+            What::Output,
+            [ticket.0, hash_bytes(name.as_bytes()), path_hash, data],
+        );
+        if env.trace.wants_files() {
+            let size = if let FileOp::Write { data, position, .. } = &op {
+                format!("{} bytes at {position}", data.iter().map(bytes::Bytes::len).sum::<usize>())
+            } else {
+                String::new()
+            };
+            self.say(env, || format!("{name} {path} {size}"));
+        }
+        let is_name = matches!(&op, FileOp::CreateFolder { .. } | FileOp::Rename { .. });
+        if self.ready && is_name && !path.ends_with(".tmp") {
+            self.may_die_between(env, Moment::Named);
+        }
+        if op.lane() == Lane::Journal && core::mem::take(&mut self.fails_next_turn) {
+            self.disk.pin(ticket, DiskFault::NoSpace);
+        }
+        let pinned = env.pins.disk(name, path);
+        match pinned {
+            Some(Act::DiskIo) => self.disk.pin(ticket, DiskFault::Io),
+            Some(Act::Tear(frames, _)) => tear(&mut op, frames),
+            Some(Act::DiskNoSpace) => self.disk.pin(ticket, DiskFault::NoSpace),
+            _ => {}
+        }
+        let (lane, end_us) =
+            self.disk.submit(env.now_us, ticket, op, &env.profile, &mut env.choices);
+        let done = Happening::FileDone { broker: self.index, life: self.life, lane };
+        env.queue.push(end_us, done);
+        if let Some(Act::Crash(back_us) | Act::Tear(_, back_us)) = pinned {
+            // Once the operation is done on the disk, and before the node learns of it.
+            self.crash_when_done = Some((ticket, back_us));
+        }
+    }
+
+    /// A request is done: its connection may hand over the next one.
+    fn finish(&mut self, id: RequestId) -> Option<(ConnId, u32, &'static str)> {
+        let done = self.requests.remove(&id)?;
+        if let Some(connection) = self.conns.get_mut(&done.0) {
+            connection.busy = None;
+        }
+        Some(done)
+    }
+
+    fn next_requests(&mut self, env: &mut Env) {
+        if self.waiting == 0 {
+            return;
+        }
+        let next = self.conns.iter_mut().find_map(|(&conn, connection)| {
+            if connection.busy.is_some() {
+                return None;
+            }
+            connection.waiting.pop_front().map(|waiting| (conn, waiting))
+        });
+        if let Some((conn, waiting)) = next {
+            self.waiting -= 1;
+            // What waited behind another request may have been given up on meanwhile.
+            if env.was_reset(conn) && !is_protected(&waiting.2, waiting.1) {
+                env.note_lost(conn, waiting.0);
+                return self.next_requests(env);
+            }
+            self.hand_over(env, conn, waiting);
+        }
+    }
+
+    fn plan_tick(&mut self, env: &mut Env, due: Timestamp) {
+        let at_us = (self.started_us + due.0).max(env.now_us);
+        if self.tick_at_us.is_none_or(|planned| at_us < planned) {
+            self.tick_at_us = Some(at_us);
+            env.queue.push(at_us, Happening::Tick { broker: self.index, life: self.life });
+        }
+    }
+
+    fn head(&self, env: &mut Env, kind: Kind, text: impl Fn() -> String) {
+        if env.trace.wants_lines() {
+            env.trace.heading(env.now_us, &format!("b{}", self.index), &text());
+        }
+        env.trace.tell(|teller| teller.broker(env.now_us, self.index, kind, &text()));
+    }
+
+    /// A line that matters to whoever looks at the run.
+    fn mark(&self, env: &mut Env, kind: Kind, text: impl Fn() -> String) {
+        self.say(env, &text);
+        env.trace.tell(|teller| teller.broker(env.now_us, self.index, kind, &text()));
+    }
+
+    /// Lets be told what the node has done by now.
+    fn tell_state(&self, env: &mut Env, now: Now) {
+        let Some(node) = &self.node else { return };
+        let me = (self.index, self.life);
+        env.trace.tell(|teller| teller.look(env.now_us, me, node.view(), now.wall_ms));
+    }
+
+    fn say(&self, env: &mut Env, text: impl FnOnce() -> String) {
+        if env.trace.wants_lines() {
+            env.trace.line(env.now_us, &format!("b{}", self.index), &text());
+        }
+    }
+}

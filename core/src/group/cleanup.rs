@@ -1,7 +1,8 @@
-//! Tombstones that nobody waits for: of expired offsets, and of partitions that were deleted.
+//! Writes tombstones for expired offsets and for offsets of deleted partitions. No request waits
+//! for them.
 //!
-//! They need not be written together, so they go into as many batches as the topic's limits ask for.
-//! One that fails leaves what it was to remove, for the next sweep.
+//! The tombstones need not be written atomically, so they are split into as many batches as the
+//! topic's size limits require. If a batch fails, its offsets remain until the next cleanup.
 
 use alloc::vec::Vec;
 
@@ -11,14 +12,15 @@ use crate::mark;
 use crate::time::Now;
 
 impl GroupCoordinator {
-    /// What `__consumer_offsets` is like: its number of partitions, which the setting only gives a
-    /// new one, and the bytes that one batch of tombstones may have. A batch holds at least one.
+    /// Updates the partition count of `__consumer_offsets` and the maximum size of a tombstone
+    /// batch. The configured count applies only when the topic is created. A batch always holds at
+    /// least one tombstone.
     pub fn own_topic_changed(&mut self, partitions: i32, tombstone_batch_bytes_max: usize) {
         self.config.partitions = partitions;
         self.config.tombstone_batch_bytes_max = tombstone_batch_bytes_max;
     }
 
-    /// Writes tombstones to a partition of the topic.
+    /// Writes tombstones to a partition of `__consumer_offsets`.
     pub(super) fn clean_up(&mut self, now: Now, partition: i32, entries: Vec<Entry>) {
         let bytes_max = self.config.tombstone_batch_bytes_max;
         let batches = spread(entries, bytes_max, |entry| entry.key.encode().len());

@@ -1,5 +1,5 @@
-//! Committing offsets, in a transaction and outside of one: the checks of `docs/protocol.md` §4.5
-//! and §14.1, and the batch that is to be appended.
+//! Transactional and non-transactional offset commits: the validation in `docs/protocol.md` §4.5
+//! and §14.1, and building the batch to append.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -15,18 +15,18 @@ use super::{
     Value,
 };
 
-/// Offsets to commit, as OffsetCommit and TxnOffsetCommit ask for it.
+/// The offsets of an OffsetCommit or TxnOffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OffsetCommit {
     /// The group.
     pub group: GroupId,
     /// Generation or member epoch, -1 for none.
     pub generation: i32,
-    /// The member, "" for none.
+    /// The member id, "" for none.
     pub member: Arc<str>,
-    /// The static member, if any.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// How long to keep the offsets, in ms; -1 counts as none. Only OffsetCommit v2 to v4.
+    /// Retention time of the offsets, in ms; -1 means none. Only in OffsetCommit v2 to v4.
     pub retention_ms: Option<i64>,
     /// The request's version: newer ones get GROUP_ID_NOT_FOUND (TxnOffsetCommit from v6,
     /// OffsetCommit from v9) where older ones get ILLEGAL_GENERATION.
@@ -42,11 +42,11 @@ pub struct CommitPartition {
     pub tp: TopicPartition,
     /// Its topic's current id, zero when unknown.
     pub topic_id: TopicId,
-    /// The offset to go on from.
+    /// The next offset to consume.
     pub offset: Offset,
     /// Leader epoch of the last consumed record, or -1.
     pub leader_epoch: i32,
-    /// What to keep beside the offset.
+    /// Client metadata to store with the offset.
     pub metadata: Option<Arc<str>>,
 }
 
@@ -57,18 +57,19 @@ pub struct TxnOffsets {
     pub producer_id: ProducerId,
     /// Its epoch.
     pub producer_epoch: ProducerEpoch,
-    /// The number of the verification's guard, handed through to the append.
+    /// The id of the verification guard, passed through to the append.
     pub guard: Option<u64>,
 }
 
-/// First version of TxnOffsetCommit that knows GROUP_ID_NOT_FOUND (KIP-1319).
+/// First version of TxnOffsetCommit that supports GROUP_ID_NOT_FOUND (KIP-1319).
 const TXN_VERSION_GROUP_NOT_FOUND: i16 = 6;
-/// First version of TxnOffsetCommit that knows STALE_MEMBER_EPOCH (KIP-1319).
+/// First version of TxnOffsetCommit that supports STALE_MEMBER_EPOCH (KIP-1319).
 const TXN_VERSION_STALE_EPOCH: i16 = 6;
-/// First version of OffsetCommit that knows GROUP_ID_NOT_FOUND (KIP-848).
+/// First version of OffsetCommit that supports GROUP_ID_NOT_FOUND (KIP-848).
 const VERSION_GROUP_NOT_FOUND: i16 = 9;
 
-/// Who was a member and is none any more, or was one in another generation.
+/// Hits a coverage mark if the error indicates a zombie: a removed member, or one with a stale
+/// generation.
 fn mark_zombie(error: &GroupError) {
     if matches!(
         error,
@@ -82,8 +83,8 @@ fn mark_zombie(error: &GroupError) {
 }
 
 impl GroupCoordinator {
-    /// Commits offsets outside of a transaction (OffsetCommit). The answer comes as
-    /// [`GroupReply::Commit`] when what it promises is persisted.
+    /// Commits offsets outside of a transaction (OffsetCommit). Responds with
+    /// [`GroupReply::Commit`] once the offsets are persisted.
     pub fn commit(&mut self, now: Now, to: RequestId, commit: &OffsetCommit) {
         let checked = self.coordinator_for(&commit.group).and_then(|partition| {
             self.check_commit(partition, commit, false)?;
@@ -93,8 +94,8 @@ impl GroupCoordinator {
         self.write_or_refuse(now, to, commit, None, checked);
     }
 
-    /// Stages offsets in a transaction (TxnOffsetCommit), after its verification. The answer
-    /// comes as [`GroupReply::Commit`] when the staged offsets are persisted.
+    /// Writes pending transactional offsets (TxnOffsetCommit), after the transaction was verified.
+    /// Responds with [`GroupReply::Commit`] once they are persisted.
     pub fn commit_txn(&mut self, now: Now, to: RequestId, commit: &OffsetCommit, txn: TxnOffsets) {
         let checked = self.txn_coordinator_for(&commit.group).and_then(|partition| {
             self.check_commit(partition, commit, true).map_err(|error| {
@@ -111,11 +112,12 @@ impl GroupCoordinator {
         self.write_or_refuse(now, to, commit, Some(txn), checked);
     }
 
-    /// The partition of `__consumer_offsets` that a TxnOffsetCommit of `group` is to be verified
-    /// against; what is checked before the verification (`docs/protocol.md` §4.5).
+    /// Returns the partition of `__consumer_offsets` to verify a TxnOffsetCommit for `group`
+    /// against, after running the checks that precede verification (`docs/protocol.md` §4.5).
     ///
     /// # Errors
-    /// When the group id is empty, or its partition is loading or not here.
+    /// Fails if the group id is empty, or if its partition is loading or is not served by this
+    /// node.
     pub fn txn_coordinator_for(&self, group: &str) -> Result<i32, GroupError> {
         let partition = self.coordinator_for(group)?;
         if group.is_empty() {
@@ -124,8 +126,9 @@ impl GroupCoordinator {
         Ok(partition)
     }
 
-    /// The tables of `docs/protocol.md` §4.5, rows 1 to 9, and of 14.1: a group without members
-    /// accepts whoever names no generation, one with members its members of this generation.
+    /// Validates a commit as in the tables of `docs/protocol.md` §4.5 (rows 1 to 9) and §14.1. A
+    /// group without members accepts commits that carry no generation. A group with members accepts
+    /// commits from members of the current generation.
     fn check_commit(
         &self,
         partition: i32,
@@ -169,7 +172,7 @@ impl GroupCoordinator {
         } else if !transactional {
             return Err(GroupError::UnknownMember);
         }
-        // Old clients commit in a transaction without saying who they are: that is let through.
+        // Older clients send TxnOffsetCommit without a member id or generation, which is accepted.
         if !transactional && group.state == GroupState::CompletingRebalance {
             return Err(GroupError::RebalanceInProgress);
         }

@@ -1,5 +1,5 @@
-//! Taking offsets away: those of a group that is deleted, single ones, those of partitions whose
-//! topic was deleted. All write tombstones; memory changes when those are persisted.
+//! Deletes offsets: those of a deleted group, individual ones, and those of a deleted topic. Each
+//! operation writes tombstones, and the in-memory state changes once they are persisted.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,9 +16,9 @@ use super::{
 };
 
 impl GroupCoordinator {
-    /// Deletes a group with its offsets. While that is being written the group is Dead. The
-    /// answer comes as [`GroupReply::Deleted`]. A group with members is not empty, nor is one
-    /// with offsets of open transactions, also those that are still being written.
+    /// Deletes a group and its offsets. The group is Dead while the deletion is in flight. Responds
+    /// with [`GroupReply::Deleted`]. Fails with NON_EMPTY_GROUP if the group has members, pending
+    /// transactional offsets or an append in flight.
     pub fn delete_group(&mut self, now: Now, to: RequestId, group: &GroupId) {
         match self.check_delete(group) {
             Ok((partition, entries)) => {
@@ -51,7 +51,7 @@ impl GroupCoordinator {
         Ok((partition, offsets.chain(whole).collect()))
     }
 
-    /// A group that is there and is not being deleted.
+    /// Returns a group that exists and is not being deleted, with its partition.
     fn found(&self, group: &GroupId) -> Result<(i32, &Group), GroupError> {
         let partition = self.coordinator_for(group)?;
         let Some(Phase::Active(shard)) = self.shards.get(&partition) else {
@@ -63,9 +63,9 @@ impl GroupCoordinator {
         }
     }
 
-    /// Deletes offsets of a group (OffsetDelete). The answer comes as
-    /// [`GroupReply::OffsetsDeleted`]. Offsets of topics that a member subscribes to stay; a
-    /// group with members that are no consumers is refused as a whole.
+    /// Deletes offsets of a group (OffsetDelete) and responds with [`GroupReply::OffsetsDeleted`].
+    /// Offsets of topics that a member subscribes to are kept. The whole request is rejected if the
+    /// group has members that are not consumers.
     pub fn delete_offsets(
         &mut self,
         now: Now,
@@ -117,9 +117,9 @@ impl GroupCoordinator {
         Ok((partition, answer, entries))
     }
 
-    /// Forgets the offsets of partitions that were deleted, in every group of this node,
-    /// committed and pending ones. Nobody waits for it; a failed write leaves the offsets, which
-    /// the topic id keeps from being served for a namesake.
+    /// Removes the committed and pending offsets of deleted partitions from every group on this
+    /// node. No request waits for the write. If it fails the offsets remain, but their topic id
+    /// prevents them from being served for a recreated topic with the same name.
     pub fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
         let mut by_partition: BTreeMap<i32, Vec<Entry>> = BTreeMap::new();
         for (partition, phase) in &self.shards {

@@ -1,47 +1,49 @@
-//! Why the group coordinator refuses something; `error_codes.rs` maps it to Kafka's codes.
+//! Errors of the group coordinator. `error_codes.rs` maps them to Kafka's error codes.
 
 use crate::error::ErrorCode;
 
-/// Why the coordinator refuses a request or one of its partitions.
+/// The reason why the coordinator rejects a request or one of its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum GroupError {
-    /// The group's partition of `__consumer_offsets` is still being read.
-    #[error("the offsets of the group are still being loaded")]
+    /// The group's partition of `__consumer_offsets` is still loading.
+    #[error("the coordinator is still loading the group")]
     Loading,
-    /// The group's partition of `__consumer_offsets` is not this node's.
-    #[error("this node does not coordinate the group")]
+    /// This node does not serve the group's partition of `__consumer_offsets`.
+    #[error("this node is not the coordinator of the group")]
     NotCoordinator,
     /// The group is being deleted.
     #[error("the group is being deleted")]
     Dead,
-    /// The group id is empty where it may not be, or too long to be kept.
+    /// The group id is empty where that is not allowed, or too long to store.
     #[error("the group id is not valid")]
     InvalidGroupId,
-    /// A generation was named and there is no such group (older clients).
-    #[error("there is no such group, so the generation cannot be right")]
+    /// The generation is not the group's current one. Older request versions also get this error
+    /// for an unknown group or a stale member epoch.
+    #[error("the generation id is not valid for the group")]
     IllegalGeneration,
-    /// There is no such group.
-    #[error("there is no such group")]
+    /// The group does not exist.
+    #[error("the group does not exist")]
     GroupIdNotFound,
     /// The member is not in the group.
-    #[error("the group has no such member")]
+    #[error("the member is not in the group")]
     UnknownMember,
-    /// The group has members, or offsets of open transactions.
+    /// The group has members or pending transactional offsets.
     #[error("the group is not empty")]
     NonEmptyGroup,
-    /// A session timeout beyond `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
+    /// The session timeout is not between `group.min.session.timeout.ms` and
+    /// `group.max.session.timeout.ms`.
     #[error("the session timeout is not within the allowed range")]
     InvalidSessionTimeout,
-    /// The member's protocols do not go with the group's.
-    #[error("the member supports no protocol that all others do")]
+    /// The member's protocols are incompatible with those of the group.
+    #[error("the member's protocols are incompatible with those of the group")]
     InconsistentProtocol,
-    /// The member is to join again with the id it was given.
-    #[error("the member is to join with the id it was given")]
+    /// The member must rejoin with the member id in the response.
+    #[error("the member must rejoin with the assigned member id")]
     MemberIdRequired,
     /// Another member has taken over the instance id.
     #[error("the instance id belongs to another member")]
     FencedInstance,
-    /// The members are to join again.
+    /// The group is rebalancing, so the member must rejoin.
     #[error("the group is rebalancing")]
     RebalanceInProgress,
     /// `group.max.size` is reached.
@@ -50,33 +52,33 @@ pub enum GroupError {
     /// A member subscribes to the topic.
     #[error("the group is subscribed to the topic")]
     SubscribedToTopic,
-    /// A name in the request is longer than what can be kept.
+    /// A string in the request is too long to store.
     #[error("a name in the request is too long")]
     InvalidRequest,
-    /// The member is in another epoch than it says.
-    #[error("the member is in another epoch; it is to join again")]
+    /// The member epoch in the request is not the member's current epoch.
+    #[error("the member epoch is fenced; the member must rejoin")]
     FencedMemberEpoch,
-    /// The member has moved on from the epoch it commits in.
-    #[error("the member's epoch is not the one it is in")]
+    /// The offset request carries an outdated member epoch.
+    #[error("the member epoch is stale")]
     StaleMemberEpoch,
     /// The instance id belongs to a member that has not left.
     #[error("the instance id is still used by another member")]
     UnreleasedInstance,
-    /// There is no such assignor; those there are.
-    #[error("the assignor is not supported; supported are {0}")]
+    /// The server assignor is unknown. Holds the list of supported assignors.
+    #[error("the assignor is not supported; supported assignors: {0}")]
     UnsupportedAssignor(&'static str),
-    /// The regular expression is none, or asks for too much.
+    /// The regular expression is invalid or too complex.
     #[error("the regular expression is not valid")]
     InvalidRegularExpression,
-    /// The request's version does not know what its member is.
-    #[error("members of a consumer group use version 9 or above")]
+    /// The request version is too old for a member of a consumer group.
+    #[error("members of a consumer group must use OffsetCommit version 9 or later")]
     UnsupportedVersion,
-    /// The metadata beside the offset is longer than `offset.metadata.max.bytes`.
-    #[error("the metadata beside the offset is too long")]
+    /// The offset metadata is longer than `offset.metadata.max.bytes`.
+    #[error("the offset metadata is too large")]
     MetadataTooLarge,
-    /// The log refused the batch, or the transaction's verification did; with the code it gave,
-    /// which clients see translated.
-    #[error("the offsets could not be written: {0:?}")]
+    /// The append or the transaction verification failed with this code. The code is translated
+    /// before it is returned to the client.
+    #[error("failed to write to __consumer_offsets: {0:?}")]
     Log(ErrorCode),
 }
 

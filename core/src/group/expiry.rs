@@ -1,11 +1,13 @@
-//! Offsets that nobody committed for `offsets.retention.minutes` go (`docs/protocol.md` §9.4,
-//! §14.1).
+//! Expires offsets after `offsets.retention.minutes` (`docs/protocol.md` §9.4, §14.1).
 //!
-//! In a group that never had members each offset ages from its own commit, in one that has lost
-//! them from then on. While consumers are Stable, those of topics they no longer subscribe to age
-//! from their commit; other groups with members keep everything. An expire timestamp of the commit
-//! wins. Offsets of which a transaction is open stay, and so does everything of a group that
-//! something is being written for.
+//! In a group that never had members, retention starts at the commit of each offset. In a classic
+//! group that became empty, it starts when the group became empty. In a Stable classic group of
+//! consumers and in a consumer group, offsets of topics that are no longer subscribed expire by
+//! their commit time. Other groups with members keep all offsets. An explicit expire timestamp
+//! takes precedence over the retention time.
+//!
+//! An offset does not expire while its partition has a pending transactional offset, or while the
+//! group has an append in flight.
 
 use alloc::vec::Vec;
 
@@ -16,8 +18,8 @@ use crate::time::Now;
 use crate::types::TopicPartition;
 
 impl GroupCoordinator {
-    /// Writes tombstones for the offsets that have expired, and for groups that hold none any
-    /// more. To be called every `offsets.retention.check.interval.ms`.
+    /// Writes tombstones for expired offsets and for empty groups that have no offsets left. Must
+    /// be called every `offsets.retention.check.interval.ms`.
     pub fn expire_offsets(&mut self, now: Now) {
         let mut sweeps = Vec::new();
         let mut dissolved = Vec::new();
@@ -91,7 +93,7 @@ impl GroupCoordinator {
 }
 
 impl Group {
-    /// Whether nobody and nothing is in it once so many offsets are gone.
+    /// Returns whether the group has no members and no offsets after `expired` offsets are removed.
     fn is_left_by_all(&self, expired: usize) -> bool {
         let has_members = self.consumer.as_ref().is_some_and(|one| !one.members.is_empty());
         !has_members && self.open.is_empty() && self.committed.len() == expired

@@ -1,7 +1,9 @@
-//! Reading committed offsets (`docs/protocol.md` §9.5). Answered at once: memory holds exactly what
-//! is persisted, and only what is persisted was ever acknowledged, so no answer is staler than an
-//! acknowledgement. With `require_stable`, an offset staged in a transaction counts from its append
-//! on, before it is persisted.
+//! Reads committed offsets (`docs/protocol.md` §9.5).
+//!
+//! Requests are served immediately. Memory holds exactly the persisted offsets, and only persisted
+//! offsets are acknowledged, so a response is never older than an acknowledged commit. With
+//! `require_stable`, a pending transactional offset makes its partition unstable as soon as it is
+//! appended, before it is persisted.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -13,7 +15,7 @@ use super::offsets::Group;
 use super::records::{GroupKey, OffsetValue};
 use super::{GroupCoordinator, GroupError, Phase};
 
-/// What an OffsetFetch finds for one partition.
+/// The OffsetFetch result for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FetchedOffset {
     /// A committed offset.
@@ -22,7 +24,7 @@ pub enum FetchedOffset {
         offset: Offset,
         /// Leader epoch of the last consumed record, or -1.
         leader_epoch: i32,
-        /// What the client kept beside it.
+        /// The client metadata stored with the offset.
         metadata: Arc<str>,
     },
     /// No offset: -1, leader epoch -1, metadata "", and no error.
@@ -41,15 +43,16 @@ impl FetchedOffset {
     }
 }
 
-/// A partition and what was found for it.
+/// A partition and its OffsetFetch result.
 pub type Fetched = (TopicPartition, FetchedOffset);
 
 impl GroupCoordinator {
-    /// The offsets of the partitions asked for, in their order; each comes with its topic's
-    /// current id (zero when unknown), since an offset of a deleted namesake is none.
+    /// Returns the offsets of the requested partitions, in request order. Each partition is passed
+    /// with its topic's current id (zero if unknown), so that offsets of a deleted topic with the
+    /// same name are ignored.
     ///
     /// # Errors
-    /// When the group's partition is loading or not here.
+    /// Fails if the group's partition is loading or is not served by this node.
     pub fn fetch(
         &self,
         group: &str,
@@ -65,10 +68,11 @@ impl GroupCoordinator {
         Ok(asked.iter().map(fetch).collect())
     }
 
-    /// Whether who names a member of a consumer group may fetch; classic groups do not ask.
+    /// Validates the member id and epoch of an OffsetFetch for a consumer group. Classic groups are
+    /// not checked.
     ///
     /// # Errors
-    /// When there is no such member, or it is in another epoch.
+    /// Fails if the member is unknown or the epoch does not match.
     pub fn check_fetch(
         &self,
         group: &str,
@@ -82,12 +86,12 @@ impl GroupCoordinator {
         }
     }
 
-    /// All offsets of a group, by partition. `topic_id` gives a topic's current id, zero when
-    /// unknown. A partition without a committed offset is not listed, also when an open
-    /// transaction holds one (conformance `offsets-fetch-all`).
+    /// Returns all offsets of a group, ordered by partition. `topic_id` returns a topic's current
+    /// id, or zero if unknown. A partition without a committed offset is omitted, even if it has a
+    /// pending transactional offset (conformance `offsets-fetch-all`).
     ///
     /// # Errors
-    /// When the group's partition is loading or not here.
+    /// Fails if the group's partition is loading or is not served by this node.
     pub fn fetch_all(
         &self,
         group: &str,
@@ -112,7 +116,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Partitions of the group whose transactional offsets are appended, not yet persisted.
+    /// Returns the partitions for which the group has transactional offsets appended but not yet
+    /// persisted. Empty unless `require_stable` is set.
     fn being_staged(&self, group: &str, require_stable: bool) -> BTreeSet<&TopicPartition> {
         let entries = self
             .in_flight

@@ -1,29 +1,29 @@
-//! Body of a fuzz target (`core/fuzz/`), compiled with every build and run by a test.
+//! Body of a fuzz target (`core/fuzz/`). It is compiled in every build and run by a test.
 
 use super::consumer::ConsumerRecord;
 use super::metadata_record::GroupMetadata;
 use super::records::{GroupKey, OffsetValue};
 
-/// Reads a key and a value of `__consumer_offsets`. What was read is the same when it is written
-/// and read again.
+/// Decodes `data` as each kind of `__consumer_offsets` key and value, and checks that anything that
+/// decodes also round-trips.
 pub fn read_any_record(data: &[u8]) {
     if let Ok(key) = GroupKey::decode(data) {
-        assert_eq!(GroupKey::decode(&key.encode()), Ok(key), "a key changes");
+        assert_eq!(GroupKey::decode(&key.encode()), Ok(key), "key does not round-trip");
     }
     if let Ok(value) = OffsetValue::decode(data) {
         let again = OffsetValue::decode(&value.encode());
-        assert_eq!(again, Ok(value.as_written()), "a value changes");
+        assert_eq!(again, Ok(value.as_written()), "offset value does not round-trip");
     }
     if let Ok(GroupKey::Consumer { what, .. }) = GroupKey::decode(data) {
-        // The rest of the bytes once more, as the value.
+        // Reuse the bytes after the key type as the value.
         if let Ok(record) = ConsumerRecord::decode(&what, data.get(2..).unwrap_or_default()) {
             let again = ConsumerRecord::decode(&what, &record.encode());
-            assert_eq!(again, Ok(record), "a record of a consumer group changes");
+            assert_eq!(again, Ok(record), "consumer group record does not round-trip");
         }
     }
     if let Ok(group) = GroupMetadata::decode(data) {
         let again = GroupMetadata::decode(&group.encode());
-        assert_eq!(again, Ok(group), "a group changes");
+        assert_eq!(again, Ok(group), "group metadata does not round-trip");
     }
 }
 
@@ -32,7 +32,7 @@ mod tests {
     use crate::testing::noise;
 
     #[test]
-    fn thousands_of_random_inputs_pass() {
+    fn fuzz_target_passes_on_random_inputs() {
         noise(4_000, super::read_any_record);
     }
 }

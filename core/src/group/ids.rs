@@ -1,9 +1,9 @@
-//! What names a member, and the kind of a group, in both protocols.
+//! The member id type and the consumer protocol type, shared by both group protocols.
 
 use alloc::sync::Arc;
 
-/// A member's id: `<client id>-<uuid>`, or `<instance id>-<uuid>` of a static member.
+/// A member id: `<client id>-<uuid>`, or `<instance id>-<uuid>` for a static member.
 pub type MemberId = Arc<str>;
 
-/// The kind of consumer groups, and of classic groups that can become one.
+/// The protocol type of consumer groups, and of classic groups that can be upgraded to one.
 pub(super) const CONSUMER: &str = "consumer";

@@ -1,7 +1,8 @@
-//! The record that keeps a classic group's members: Kafka's `GroupMetadataValue`, versions 0 to 4.
+//! The record that stores a classic group and its members: Kafka's `GroupMetadataValue`, versions 0
+//! to 4.
 //!
-//! Persisted: never renumber. Version 3 is written, as Apache Kafka 4.4.0 does; version 4, its
-//! first flexible one, is read.
+//! This format is persisted: never renumber. Version 3 is written, as in Apache Kafka 4.4.0.
+//! Version 4, the first flexible version, is only read.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,54 +14,55 @@ use crate::codec::{Reader, RecordFault, put_string};
 const VERSION_WRITTEN: i16 = 3;
 const VERSION_FLEXIBLE: i16 = 4;
 
-/// A classic group as it is persisted: at each assignment, when it is created, when its last
-/// member is gone.
+/// The persisted form of a classic group. Written when the group is created, at each assignment,
+/// and when its last member is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct GroupMetadata {
-    /// `consumer`, `connect`, or whatever its clients agreed on; "" when it never had a member.
+    /// The protocol type, such as `consumer` or `connect`; "" if the group never had a member.
     pub(super) protocol_type: Arc<str>,
     /// The generation.
     pub(super) generation: i32,
-    /// The protocol that was voted for; none when there are no members.
+    /// The selected protocol; `None` if there are no members.
     pub(super) protocol: Option<Arc<str>>,
     /// The member that computes the assignment.
     pub(super) leader: Option<Arc<str>>,
-    /// When the group came into its state, in ms of the wall clock; -1 when unknown.
+    /// Wall-clock time of the last state change, in ms; -1 if unknown.
     pub(super) state_timestamp_ms: i64,
-    /// Its members.
+    /// The members.
     pub(super) members: Vec<MemberMetadata>,
 }
 
-/// A member as it is persisted.
+/// The persisted form of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct MemberMetadata {
     /// The member's id.
     pub(super) id: Arc<str>,
     /// The instance id of a static member.
     pub(super) instance: Option<Arc<str>>,
-    /// The client's name for itself.
+    /// The client id.
     pub(super) client_id: Arc<str>,
-    /// Where it was connected from, as Kafka writes it: `/127.0.0.1`.
+    /// The client address, in Kafka's format: `/127.0.0.1`.
     pub(super) client_host: Arc<str>,
-    /// How long it may take to join again, in ms.
+    /// The rebalance timeout, in ms.
     pub(super) rebalance_timeout_ms: i32,
-    /// How long it may be silent, in ms.
+    /// The session timeout, in ms.
     pub(super) session_timeout_ms: i32,
-    /// What it said when it joined, for the protocol that was voted for.
+    /// The member's JoinGroup metadata for the selected protocol.
     pub(super) subscription: Bytes,
-    /// What the leader assigned to it.
+    /// The assignment from the leader.
     pub(super) assignment: Bytes,
 }
 
 impl GroupMetadata {
-    /// Bytes of what clients sent that is in the record: a bound for its size, less the names.
+    /// Returns the total size of subscriptions and assignments, which approximates the record size
+    /// without strings.
     #[must_use]
     pub(super) fn payload_bytes(&self) -> usize {
         let sizes = self.members.iter().map(|one| one.subscription.len() + one.assignment.len());
         sizes.fold(0, usize::saturating_add)
     }
 
-    /// Writes the value. Strings longer than 32767 bytes were refused before.
+    /// Encodes the value. Strings longer than 32767 bytes have already been rejected.
     #[must_use]
     pub(super) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
@@ -84,10 +86,10 @@ impl GroupMetadata {
         out.freeze()
     }
 
-    /// Reads a value of version 0 to 4.
+    /// Decodes a value of version 0 to 4.
     ///
     /// # Errors
-    /// When the version is unknown or the bytes do not hold it.
+    /// Fails if the version is unknown or the bytes are malformed.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let version = reader.i16()?;
@@ -104,7 +106,7 @@ impl GroupMetadata {
             reader.compact_array(|reader| MemberMetadata::read(reader, version))?
         } else {
             let count = reader.i32()?;
-            // One at a time: a claimed count reserves nothing.
+            // The count is untrusted, so do not preallocate.
             let mut members = Vec::new();
             for _ in 0..count {
                 members.push(MemberMetadata::read(&mut reader, version)?);
@@ -129,7 +131,7 @@ impl MemberMetadata {
             instance,
             client_id,
             client_host,
-            // Kafka's rule for records of before there was a rebalance timeout.
+            // As in Kafka, records without a rebalance timeout use the session timeout.
             rebalance_timeout_ms: match rebalance_timeout_ms {
                 -1 => session_timeout_ms,
                 known => known,
@@ -171,7 +173,7 @@ fn put_nullable_string(out: &mut BytesMut, text: Option<&str>) {
 }
 
 fn put_length(out: &mut BytesMut, length: usize) {
-    out.put_i32(i32::try_from(length).expect("the coordinator writes no record of 2 GiB"));
+    out.put_i32(i32::try_from(length).expect("group records are smaller than 2 GiB"));
 }
 
 fn put_bytes(out: &mut BytesMut, bytes: &Bytes) {
@@ -208,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_kafkas_bytes() {
+    fn group_metadata_encoding_matches_kafka() {
         let golden = b"\x00\x03\x00\x08consumer\x00\x00\x00\x03\x00\x05range\x00\x01m\
             \x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x01\
             \x00\x01m\x00\x01i\x00\x01c\x00\x02/h\x00\x00\x00\x07\x00\x00\x00\x06\
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_group_has_nulls_for_protocol_and_leader() {
+    fn empty_group_has_null_protocol_and_leader() {
         let empty = GroupMetadata { protocol: None, leader: None, members: vec![], ..group() };
         let golden = b"\x00\x03\x00\x08consumer\x00\x00\x00\x03\xff\xff\xff\xff\
             \x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x00";
@@ -227,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn old_and_newer_versions_are_read() {
+    fn versions_0_and_4_are_decoded() {
         let mut old = group();
         old.state_timestamp_ms = -1;
         old.members[0].instance = None;
@@ -244,7 +246,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic_the_reader(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
+        fn decode_does_not_panic_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
             let _ = GroupMetadata::decode(&bytes);
         }
     }

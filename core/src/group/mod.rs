@@ -1,19 +1,22 @@
-//! The group coordinator: members of classic and of consumer groups, and committed offsets, kept
-//! in `__consumer_offsets`.
+//! The group coordinator. Manages the members of classic and consumer groups and their committed
+//! offsets, and stores both in `__consumer_offsets`.
 //!
-//! Calls go in, [`GroupEffect`]s come out; the coordinator never touches a partition itself.
-//! Membership is in [`classic`] and in [`consumer`] (KIP-848); a group without members (Kafka's
-//! simple group) accepts offsets of whoever names no generation.
+//! The coordinator never accesses a partition itself: callers invoke its methods and execute the
+//! [`GroupEffect`]s that it produces. Membership is implemented in [`classic`] and [`consumer`]
+//! (KIP-848). A group without members (Kafka's simple group) accepts offset commits that carry no
+//! generation.
 //!
-//! # Rules
-//! * Offsets change only when the record is persisted: in [`GroupCoordinator::appended`] with `Ok`,
-//!   in [`GroupCoordinator::marker`], and while loading. All three go through the same replay, so
-//!   memory equals a replay of the log (`docs/protocol.md` §9.4). A failed append leaves nothing
-//!   behind.
-//! * Members of classic groups come and go in memory only, as in Kafka; what was assigned to them
-//!   counts when it is persisted. Those of consumer groups are in the log with all they do.
-//! * The caller reports persisted appends and markers of one partition in the order of the log.
-//! * Offsets of a transaction become visible at its marker, unless the log holds a newer commit.
+//! # Invariants
+//! * Offsets change only when their record is persisted: in [`GroupCoordinator::appended`] with
+//!   `Ok`, in [`GroupCoordinator::marker`], and while loading. All three use the same replay code,
+//!   so the in-memory state equals a replay of the log (`docs/protocol.md` §9.4). A failed append
+//!   has no effect.
+//! * As in Kafka, members of classic groups join and leave in memory only, and an assignment takes
+//!   effect once it is persisted. Every change to a member of a consumer group is written to the
+//!   log.
+//! * The caller reports the persisted appends and markers of a partition in log order.
+//! * Transactional offsets become visible at the commit marker, unless the log holds a newer
+//!   commit.
 
 mod classic;
 mod cleanup;
@@ -71,38 +74,39 @@ pub use self::error::GroupError;
 pub use self::fetch::{Fetched, FetchedOffset};
 pub use self::watch::{SeenGroup, SeenMember};
 
-/// A group's id. OffsetCommit and OffsetFetch accept "", TxnOffsetCommit does not.
+/// A group id. OffsetCommit and OffsetFetch accept "", TxnOffsetCommit does not.
 pub type GroupId = Arc<str>;
 
-/// Names an append of the group coordinator until its result comes back; never reused in one
-/// life of a node.
+/// Identifies an append of the group coordinator until its result is reported. Never reused within
+/// one run of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppendId(pub u64);
 
-/// What the coordinator reads of the broker's settings.
+/// The broker configuration that the group coordinator uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct GroupConfig {
-    /// `offsets.topic.num.partitions`, until the topic exists; then its own number.
+    /// Partition count of `__consumer_offsets`: `offsets.topic.num.partitions` until the topic
+    /// exists, then its actual count.
     pub partitions: i32,
-    /// Bytes of a batch of tombstones that nobody waits for.
+    /// Maximum size in bytes of a batch of cleanup tombstones.
     pub tombstone_batch_bytes_max: usize,
     /// `offset.metadata.max.bytes`, which Kafka counts in UTF-16 units.
     pub offset_metadata_units_max: usize,
-    /// `offsets.retention.minutes`, in ms: how long an offset without an expire timestamp of its
-    /// own is kept after its commit.
+    /// `offsets.retention.minutes`, in ms: how long an offset without an explicit expire timestamp
+    /// is retained after its commit.
     pub offsets_retention_ms: i64,
-    /// `group.initial.rebalance.delay.ms`: how long an empty group's first members are waited
-    /// for, in ms.
+    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for
+    /// more members, in ms.
     pub initial_rebalance_delay_ms: i32,
     /// `group.min.session.timeout.ms`, in ms.
     pub session_timeout_min_ms: i32,
     /// `group.max.session.timeout.ms`, in ms.
     pub session_timeout_max_ms: i32,
-    /// `group.max.size`: most members of a group.
+    /// `group.max.size`: the maximum number of members in a group.
     pub members_max: usize,
-    /// Of consumer groups.
+    /// Configuration of consumer groups (KIP-848).
     pub consumer: ConsumerConfig,
-    /// What member ids are drawn from; differs in each life of a node.
+    /// Seed for generating member ids. Differs in each run of a node.
     pub entropy: u128,
 }
 
@@ -123,55 +127,57 @@ impl Default for GroupConfig {
     }
 }
 
-/// What the coordinator wants done.
+/// An action that the coordinator needs its caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GroupEffect {
-    /// Append one batch to a partition of `__consumer_offsets`, origin coordinator; the result
-    /// comes back through [`GroupCoordinator::appended`].
+    /// Append one batch to a partition of `__consumer_offsets`, with the coordinator as its origin.
+    /// The result is reported through [`GroupCoordinator::appended`].
     Append {
-        /// Comes back with the result.
+        /// The id to report with the result.
         id: AppendId,
         /// The partition of `__consumer_offsets`.
         partition: i32,
         /// Keys and values; a null value is a tombstone.
         records: Vec<(Bytes, Option<Bytes>)>,
-        /// For offsets of a transaction, whose: the batch is transactional, with sequence -1.
+        /// The producer, for transactional offsets. The batch is then transactional, with sequence
+        /// -1.
         txn: Option<TxnOffsets>,
     },
-    /// Answer a request.
+    /// Send the response to a request.
     Reply {
         /// The request.
         to: RequestId,
-        /// Its answer.
+        /// The response.
         reply: GroupReply,
     },
 }
 
-/// How it went for each partition, in the order of the request.
+/// The result for each partition, in request order.
 pub type PartitionResults = Vec<(TopicPartition, Result<(), GroupError>)>;
 
-/// An answer of the coordinator.
+/// A response from the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GroupReply {
-    /// To [`GroupCoordinator::commit`] and [`GroupCoordinator::commit_txn`]: one result for each
-    /// partition asked for, in the order of the request.
+    /// Response to [`GroupCoordinator::commit`] and [`GroupCoordinator::commit_txn`]: one result
+    /// per requested partition, in request order.
     Commit(PartitionResults),
-    /// To [`GroupCoordinator::delete_group`]: which group, and how it went.
+    /// Response to [`GroupCoordinator::delete_group`]: the group id and the result.
     Deleted(GroupId, Result<(), GroupError>),
-    /// To [`GroupCoordinator::delete_offsets`]: one result for each partition asked for.
+    /// Response to [`GroupCoordinator::delete_offsets`]: one result per requested partition.
     OffsetsDeleted(Result<PartitionResults, GroupError>),
-    /// To [`GroupCoordinator::join`].
+    /// Response to [`GroupCoordinator::join`].
     Join(Box<JoinReply>),
-    /// To [`GroupCoordinator::sync`].
+    /// Response to [`GroupCoordinator::sync`].
     Sync(Result<Synced, GroupError>),
-    /// To [`GroupCoordinator::leave`].
+    /// Response to [`GroupCoordinator::leave`].
     Leave(Box<LeaveReply>),
-    /// To [`GroupCoordinator::consumer_heartbeat`].
+    /// Response to [`GroupCoordinator::consumer_heartbeat`].
     ConsumerHeartbeat(Box<Result<ConsumerBeat, GroupError>>),
 }
 
 impl GroupReply {
-    /// What is answered instead, when this cannot be.
+    /// Converts a membership response into the matching error response. Other responses are
+    /// unchanged.
     fn refused(self, error: GroupError) -> Self {
         match self {
             Self::Join(reply) => Self::Join(Box::new(JoinReply::refused(reply.member, error))),
@@ -185,23 +191,23 @@ impl GroupReply {
     }
 }
 
-/// The state of a group, by Kafka's names. A group that never was has none.
+/// The state of a classic group, using Kafka's names. A group that does not exist has no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum GroupState {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// Its members are to join.
+    /// The coordinator is waiting for the members to join.
     PreparingRebalance,
-    /// They have joined and wait for their leader's assignment.
+    /// The members have joined and are waiting for the leader's assignment.
     CompletingRebalance,
-    /// They have their assignment.
+    /// The assignment is persisted and available to the members.
     Stable,
-    /// Its deletion is being written.
+    /// The deletion of the group is in flight.
     Dead,
 }
 
 impl GroupState {
-    /// The state's name on the wire.
+    /// Returns the name of the state in the wire protocol.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -214,7 +220,7 @@ impl GroupState {
     }
 }
 
-/// One batch of a partition as it is loaded.
+/// One batch read while loading a partition.
 #[derive(Clone, Copy, Debug)]
 pub enum LoadedBatch<'a> {
     /// A data batch: offset, key and value of each record. Records without key are skipped.
@@ -223,17 +229,18 @@ pub enum LoadedBatch<'a> {
     Marker(Decision),
 }
 
-/// Where a partition of `__consumer_offsets` is with this node.
+/// The load state of a partition of `__consumer_offsets` on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Phase {
     Loading(Shard),
     Active(Shard),
-    /// A record could not be read: answered as not coordinated here, never in part.
+    /// A record could not be decoded. Requests get NOT_COORDINATOR; partially loaded state is never
+    /// served.
     Failed,
 }
 
-/// A group of a partition that is served here. Of the shards alone, so that the caller has the rest
-/// of the coordinator for itself.
+/// Returns a group of an active partition. Borrows only the shards, so that the caller can still
+/// use the other fields of the coordinator.
 fn group_in<'s>(
     shards: &'s mut BTreeMap<i32, Phase>,
     partition: i32,
@@ -243,14 +250,14 @@ fn group_in<'s>(
     shard.group_mut(id)
 }
 
-/// A record, decoded.
+/// A decoded record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Entry {
     key: GroupKey,
     value: Option<Value>,
 }
 
-/// A record's value, decoded.
+/// A decoded record value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Value {
     Offset(OffsetValue),
@@ -269,7 +276,7 @@ impl Entry {
     }
 }
 
-/// What an append in flight is for.
+/// The operation that an in-flight append belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Purpose {
     Commit {
@@ -285,23 +292,24 @@ enum Purpose {
         answer: PartitionResults,
     },
     Cleanup,
-    /// A group that came to be with a Join.
+    /// A JoinGroup request created the group.
     Created,
-    /// A group whose last member is gone; the Leave that took it, if one did.
+    /// The last member was removed. Holds the LeaveGroup request that removed it, if any.
     Emptied {
         leaving: Option<(RequestId, Box<LeaveReply>)>,
     },
-    /// A generation's assignment.
+    /// The assignment of a generation.
     Assigned {
         group: GroupId,
         assignment: Assignment,
     },
-    /// A decision about a consumer group, already taken in memory; who waits for it.
+    /// A change to a consumer group that is already applied in memory, and the responses that wait
+    /// for it.
     Consumer {
         group: GroupId,
         waiting: Vec<(RequestId, GroupReply)>,
     },
-    /// A static member that came back.
+    /// A static member rejoined under a new member id.
     Replaced {
         to: RequestId,
         join: Box<JoinGroup>,
@@ -309,7 +317,8 @@ enum Purpose {
     },
 }
 
-/// Most bytes of members' metadata and assignments in one record: more could not be written.
+/// Maximum bytes of member metadata and assignments in one record. A larger record could not be
+/// written.
 const RECORD_BYTES_MAX: usize = 64 << 20;
 
 /// An append whose result is not known yet.
@@ -322,7 +331,7 @@ struct InFlight {
 }
 
 impl InFlight {
-    /// Whether it holds a decision about this consumer group.
+    /// Returns whether this append holds a change to the given consumer group.
     fn decides(&self, partition: i32, id: &GroupId) -> bool {
         let of_group = matches!(&self.purpose, Purpose::Consumer { group, .. } if group == id);
         of_group && self.partition == partition
@@ -338,16 +347,16 @@ pub struct GroupCoordinator {
     next_append: u64,
     effects: VecDeque<GroupEffect>,
     timers: Timers,
-    /// Groups whose deletion is being written.
+    /// Groups whose deletion is in flight.
     dying: BTreeSet<GroupId>,
     ids: IdSource,
     topics: Topics,
-    /// Groups with settings of their own.
+    /// Per-group configuration overrides.
     own_settings: BTreeMap<GroupId, OwnSettings>,
 }
 
 impl GroupCoordinator {
-    /// A coordinator that owns nothing yet.
+    /// Creates a coordinator that owns no partitions yet.
     #[must_use]
     pub const fn new(config: GroupConfig) -> Self {
         Self {
@@ -358,29 +367,31 @@ impl GroupCoordinator {
             effects: VecDeque::new(),
             timers: Timers::new(),
             dying: BTreeSet::new(),
-            // Apart from the ids of topics, which are drawn from the same entropy.
+            // XOR with a constant so that member ids differ from topic ids, which use the same
+            // entropy.
             ids: IdSource::new(config.entropy ^ 0x6d65_6d62_6572_6964),
             topics: Topics::new(),
             own_settings: BTreeMap::new(),
         }
     }
 
-    /// The next thing to be done, in order.
+    /// Returns the next effect, in the order in which they were produced.
     pub fn poll_effect(&mut self) -> Option<GroupEffect> {
         self.effects.pop_front()
     }
 
-    /// Begins loading a partition; until [`Self::loaded`], requests for it are told so.
+    /// Starts loading a partition. Until [`Self::loaded`], its requests fail with
+    /// [`GroupError::Loading`].
     pub fn load(&mut self, partition: i32) {
         self.resign(partition);
         self.shards.insert(partition, Phase::Loading(Shard::default()));
     }
 
-    /// Takes one batch of a partition that is loading, in the order of the log.
+    /// Replays one batch of a loading partition. Batches must be passed in log order.
     ///
     /// # Errors
-    /// When a record is not what its type says. The partition then stays unserved: an offset
-    /// that cannot be read is never taken for one that is not there.
+    /// Fails if a record cannot be decoded as its type. The partition is then not served, so that
+    /// an unreadable offset is never reported as absent.
     pub fn load_batch(
         &mut self,
         partition: i32,
@@ -398,8 +409,8 @@ impl GroupCoordinator {
         loaded
     }
 
-    /// The last batch was loaded: the partition is served from here on.
-    /// Its members' sessions begin again.
+    /// Finishes loading a partition and starts serving it. Restarts the session timers of its
+    /// members.
     pub fn loaded(&mut self, now: Now, partition: i32) {
         if let Some(phase) = self.shards.get_mut(&partition)
             && let Phase::Loading(shard) = phase
@@ -409,7 +420,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The partition is another node's now: its memory goes, whoever waits is told.
+    /// Gives up a partition: drops its state and fails its pending requests with NOT_COORDINATOR.
     pub fn resign(&mut self, partition: i32) {
         self.drop_members(partition);
         self.shards.remove(&partition);
@@ -422,16 +433,17 @@ impl GroupCoordinator {
         }
     }
 
-    /// The partition of `__consumer_offsets` that `group` belongs to, wherever that is led.
+    /// Returns the partition of `__consumer_offsets` that `group` maps to, regardless of its
+    /// leader.
     #[must_use]
     pub fn partition_of(&self, group: &str) -> i32 {
         partition_for(group, self.config.partitions)
     }
 
-    /// The same, if this node coordinates it.
+    /// Returns the partition of `__consumer_offsets` for `group`, if this node is its coordinator.
     ///
     /// # Errors
-    /// When that partition is loading or not here.
+    /// Fails if that partition is loading or is not served by this node.
     pub fn coordinator_for(&self, group: &str) -> Result<i32, GroupError> {
         let partition = self.partition_of(group);
         match self.shards.get(&partition) {
@@ -441,7 +453,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// The state of a classic group; `None` when there is none (or it is not coordinated here).
+    /// Returns the state of a classic group, or `None` if it does not exist or this node is not its
+    /// coordinator.
     #[must_use]
     pub fn state(&self, group: &str) -> Option<GroupState> {
         let partition = self.partition_of(group);
@@ -450,17 +463,18 @@ impl GroupCoordinator {
         found.map(|found| self.state_of(group, found))
     }
 
-    /// A topic is there, or has this many partitions now, as of an offset of the metadata log.
+    /// Records that a topic was created or that its partition count changed, at offset `at` of the
+    /// metadata log.
     pub fn topic_changed(&mut self, name: &TopicName, id: TopicId, partitions: i32, at: Offset) {
         self.topics.put(name, id, partitions, u64::try_from(at).unwrap_or(0));
     }
 
-    /// A topic is gone, as of an offset of the metadata log.
+    /// Records that a topic was deleted, at offset `at` of the metadata log.
     pub fn topic_gone(&mut self, id: TopicId, at: Offset) {
         self.topics.remove(id, u64::try_from(at).unwrap_or(0));
     }
 
-    /// A group has these settings of its own from here on. Timers that are running keep theirs.
+    /// Replaces the configuration overrides of a group. Running timers keep their deadlines.
     pub fn settings_changed(&mut self, group: &GroupId, own: OwnSettings) {
         if own == OwnSettings::default() {
             self.own_settings.remove(group);
@@ -469,12 +483,13 @@ impl GroupCoordinator {
         }
     }
 
-    /// How long a consumer group's assignment stays at least, unless it has a setting of its own.
+    /// Sets the minimum interval between target assignments, for consumer groups that do not
+    /// override it.
     pub const fn set_assignment_interval(&mut self, ms: i32) {
         self.config.consumer.assignment_interval_ms = ms;
     }
 
-    /// What holds for a consumer group.
+    /// Returns the effective configuration of a consumer group.
     fn consumer_config(&self, group: &str) -> ConsumerConfig {
         let own = self.own_settings.get(group);
         own.map_or(self.config.consumer, |own| self.config.consumer.with(own))
@@ -488,8 +503,9 @@ impl GroupCoordinator {
         matches!(self.shards.get(&partition), Some(Phase::Active(shard)) if shard.group(group).is_some())
     }
 
-    /// An append is persisted, its batch beginning at the given offset, or has failed with the
-    /// log's code. An id that is not known any more (the partition was resigned) is no error.
+    /// Handles the result of an append: the base offset of the persisted batch, or the log's error
+    /// code. An unknown id is ignored, because the coordinator may have resigned from the
+    /// partition.
     pub fn appended(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) {
         let Some(in_flight) = self.in_flight.remove(&id) else { return };
         let outcome = match result {
@@ -504,7 +520,8 @@ impl GroupCoordinator {
                 {
                     for (offset, entry) in (base_offset..).zip(&in_flight.entries) {
                         match &entry.value {
-                            // Members are ahead of their record.
+                            // Membership changes are applied in memory before their record is
+                            // written.
                             Some(Value::Group(_) | Value::Consumer(_)) => {}
                             Some(Value::Offset(value)) => {
                                 shard.replay(offset, producer, &entry.key, Some(value));
@@ -531,7 +548,7 @@ impl GroupCoordinator {
         self.answer(now, in_flight.partition, in_flight.purpose, outcome);
     }
 
-    /// A transaction marker is persisted in a partition of `__consumer_offsets`.
+    /// Applies a transaction marker that was persisted in a partition of `__consumer_offsets`.
     pub fn marker(&mut self, partition: i32, producer_id: ProducerId, decision: Decision) {
         if let Some(Phase::Active(shard)) = self.shards.get_mut(&partition) {
             shard.marker(producer_id, decision);
@@ -573,7 +590,7 @@ impl GroupCoordinator {
         self.in_flight.insert(id, in_flight);
     }
 
-    /// Goes on with what waited for an append.
+    /// Completes the operation that was waiting for an append.
     fn answer(
         &mut self,
         now: Now,
@@ -614,7 +631,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// What was to be written was not: whoever waits for it is told. Members stay as they are.
+    /// Sends an error response to the requests waiting for a failed append. Does not change
+    /// membership.
     fn refuse(&mut self, purpose: Purpose, error: GroupError) {
         match purpose {
             Purpose::Commit { to, mut answer } => {
@@ -643,7 +661,8 @@ impl GroupCoordinator {
                 let reply = Box::new(JoinReply::refused(join.member, error));
                 self.reply(to, GroupReply::Join(reply));
             }
-            // The Join that founded the group goes on: what counts is written with its assignment.
+            // The JoinGroup that created the group continues: the group is written again with its
+            // assignment.
             Purpose::Created
             | Purpose::Emptied { .. }
             | Purpose::Assigned { .. }

@@ -1,5 +1,5 @@
-//! Random commits, transactions, failures and crashes: memory equals a replay of the log, and a
-//! naive model agrees on every offset.
+//! Model-based tests with random commits, transactions, failures and crashes. They check that the
+//! in-memory state equals a replay of the log and that every offset matches a naive model.
 
 use alloc::vec;
 
@@ -21,7 +21,7 @@ enum Step {
     },
     /// The oldest append in flight is persisted.
     Persist,
-    /// Everything in flight fails, as after a failed write.
+    /// All in-flight appends fail, as after a failed write.
     Fail,
     Marker {
         producer: ProducerId,
@@ -44,7 +44,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// An append in flight: whose, and its one record.
+/// An in-flight append: its id, its producer if transactional, and its single record.
 type Waiting = (AppendId, Option<ProducerId>, (Bytes, Option<Bytes>));
 
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ enum Logged {
 
 fn header(producer: Option<ProducerId>, control: bool) -> BatchHeader {
     let zeros = [0; BatchHeader::LENGTH];
-    let mut header = BatchHeader::decode(&zeros).expect("61 bytes are a header");
+    let mut header = BatchHeader::decode(&zeros).expect("61 bytes decode as a batch header");
     header.producer_id = producer.unwrap_or(-1);
     let transactional = if producer.is_some() { Attributes::TRANSACTIONAL } else { 0 };
     let control = if control { Attributes::CONTROL } else { 0 };
@@ -83,8 +83,8 @@ fn reload(log: &[Logged]) -> GroupCoordinator {
     groups
 }
 
-/// The committed offset by the definition: of all plain commits and all staged offsets whose
-/// transaction was committed, the last one of each, the one with the largest record offset.
+/// Computes the expected committed offset. Among the non-transactional commits and the last pending
+/// offset of each committed transaction, the record with the highest log offset wins.
 fn by_definition(log: &[Logged]) -> Option<Offset> {
     let mut staged: BTreeMap<ProducerId, (usize, Offset)> = BTreeMap::new();
     let mut committed: Option<(usize, Offset)> = None;
@@ -104,7 +104,7 @@ fn by_definition(log: &[Logged]) -> Option<Offset> {
                 staged.remove(producer).filter(|_| *decision == Decision::Commit)
             }
         };
-        // `None` is smaller than everything: the newer of the two records stays.
+        // `None` is less than any `Some`, so this keeps the newer record.
         committed = committed.max(taken);
     }
     committed.map(|(_, offset)| offset)
@@ -116,7 +116,7 @@ fn fetched(groups: &GroupCoordinator, require_stable: bool) -> FetchedOffset {
 
 proptest! {
     #[test]
-    fn memory_equals_a_replay_of_the_persisted_log(steps in prop::collection::vec(step(), 1..80)) {
+    fn state_equals_replay_of_persisted_log(steps in prop::collection::vec(step(), 1..80)) {
         let mut groups = coordinator();
         let mut log: Vec<Logged> = vec![];
         let mut waiting: VecDeque<Waiting> =
@@ -143,7 +143,7 @@ proptest! {
                     }
                 }
                 Step::Marker { producer, decision } => {
-                    // A marker is appended behind what is in flight, so that comes first.
+                    // The marker is appended after the in-flight batches, so persist those first.
                     for (id, producer, record) in waiting.drain(..) {
                         groups.appended(NOW, id, Ok(log.len() as Offset));
                         log.push(Logged::Offset { producer, record });
@@ -158,7 +158,7 @@ proptest! {
             }
             while let Some(effect) = groups.poll_effect() {
                 if let GroupEffect::Append { id, mut records, txn, .. } = effect {
-                    let record = records.pop().expect("each commit here is of one partition");
+                    let record = records.pop().expect("each commit in this test has one partition");
                     waiting.push_back((id, txn.map(|txn| txn.producer_id), record));
                 }
             }
@@ -167,12 +167,12 @@ proptest! {
             match fetched(&groups, false) {
                 FetchedOffset::Committed { offset, .. } => prop_assert_eq!(Some(offset), expected),
                 FetchedOffset::None => prop_assert_eq!(None, expected),
-                FetchedOffset::Unstable => prop_assert!(false, "only with require_stable"),
+                FetchedOffset::Unstable => prop_assert!(false, "unstable result without require_stable"),
             }
-            let Phase::Active(shard) = &groups.shards[&0] else { panic!("it was loaded") };
+            let Phase::Active(shard) = &groups.shards[&0] else { panic!("the shard is not active") };
             let group = shard.group("g");
             let newest = group.and_then(|g| g.committed.get(&in0())).map(|s| s.record_offset);
-            prop_assert!(newest >= newest_record, "a commit went back to an older record");
+            prop_assert!(newest >= newest_record, "the committed offset went back to an older record");
             newest_record = newest;
             let staged = waiting.iter().any(|(_, producer, _)| producer.is_some());
             let open = group.is_some_and(|group| !group.open.is_empty());
@@ -182,7 +182,7 @@ proptest! {
     }
 
     #[test]
-    fn the_last_reload_is_the_same_coordinator(offsets in prop::collection::vec(0_i64..9, 1..20)) {
+    fn reload_restores_pending_transactional_offsets(offsets in prop::collection::vec(0_i64..9, 1..20)) {
         let mut groups = coordinator();
         let mut log = vec![];
         for (place, offset) in (0..).zip(offsets) {
@@ -190,7 +190,7 @@ proptest! {
             let before = groups.clone();
             let id = the_append(&mut groups);
             let Some(GroupEffect::Append { records, .. }) = before.effects.front().cloned() else {
-                panic!("an append was expected");
+                panic!("expected an append");
             };
             groups.appended(NOW, id, Ok(place));
             groups.effects.clear();

@@ -1,9 +1,10 @@
-//! One partition of `__consumer_offsets` in memory: committed offsets, pending transactional
-//! offsets per producer id, and which partitions have open ones (`docs/protocol.md` §9.4, Kafka's
-//! `OffsetMetadataManager`).
+//! The in-memory state of one partition of `__consumer_offsets`: committed offsets, pending
+//! transactional offsets per producer id, and the partitions that have pending offsets
+//! (`docs/protocol.md` §9.4, Kafka's `OffsetMetadataManager`).
 //!
-//! There are two ways in, [`Shard::replay`] and [`Shard::marker`], and both take what is in the
-//! log. Loading and live operation use the same two, so memory equals a replay of the log.
+//! Offsets change only through [`Shard::replay`] and [`Shard::marker`], which both apply persisted
+//! records. Loading and normal operation use the same two methods, so the state equals a replay of
+//! the log.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,36 +19,37 @@ use super::consumer::{Consumer, ConsumerKey, ConsumerRecord, Unpersisted, apply}
 use super::records::{GroupKey, OffsetValue};
 use super::timers::Alarm;
 
-/// An offset and the place of its record in `__consumer_offsets`.
+/// An offset, and the log offset of its record in `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Stored {
     pub(super) record_offset: Offset,
     pub(super) value: OffsetValue,
 }
 
-/// A group: its members, and its offsets.
+/// The members and offsets of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Group {
-    /// Its members; one without is what Kafka calls a simple classic group.
+    /// The classic group state. Without members, this is what Kafka calls a simple classic group.
     pub(super) classic: Classic,
-    /// Its members, when it is a consumer group; with what is decided and not persisted yet.
+    /// The consumer group state, if this is a consumer group. Includes changes that are not
+    /// persisted yet.
     pub(super) consumer: Option<Arc<Consumer>>,
-    /// What it was before that.
+    /// The state from before those unpersisted changes.
     pub(super) unpersisted: Option<Box<Unpersisted>>,
     /// Deadlines of the consumer group's members.
     pub(super) alarms: BTreeMap<(Alarm, MemberId), Timestamp>,
-    /// Version of the topics when the consumer group last looked at them.
+    /// The topic metadata version that the consumer group last processed.
     pub(super) seen_topics: u64,
-    /// Visible to everybody.
+    /// The committed offsets, visible to OffsetFetch.
     pub(super) committed: BTreeMap<TopicPartition, Stored>,
-    /// Producers whose open transactions hold an offset of the partition.
+    /// For each partition, the producers that have a pending transactional offset for it.
     pub(super) open: BTreeMap<TopicPartition, BTreeSet<ProducerId>>,
 }
 
 /// The pending offsets of one producer.
 type Staged = BTreeMap<(GroupId, TopicPartition), Stored>;
 
-/// The memory of one partition of `__consumer_offsets`.
+/// The in-memory state of one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Shard {
     groups: BTreeMap<GroupId, Group>,
@@ -63,7 +65,7 @@ impl Shard {
         self.groups.get_mut(group)
     }
 
-    /// Has a group be there; whether it was not.
+    /// Creates the group if it does not exist, and returns whether it was created.
     pub(super) fn create(&mut self, group: &GroupId, now_ms: i64) -> bool {
         let created = !self.groups.contains_key(group);
         if created {
@@ -74,7 +76,7 @@ impl Shard {
         created
     }
 
-    /// Takes a group's members as a record has them, in the order of the log.
+    /// Replaces the classic group state with that of a loaded record. Must be called in log order.
     pub(super) fn load_group(&mut self, group: &GroupId, classic: Classic) {
         self.groups.entry(group.clone()).or_default().classic = classic;
     }
@@ -83,8 +85,8 @@ impl Shard {
         self.groups.iter()
     }
 
-    /// Takes one record of the log. `producer` is that of its batch when the batch is
-    /// transactional. A group comes to be with its first offset, whether pending or not.
+    /// Applies one record of the log. `producer` is the producer id if the batch is transactional.
+    /// The first offset of a group, pending or committed, creates the group.
     pub(super) fn replay(
         &mut self,
         record_offset: Offset,
@@ -104,7 +106,7 @@ impl Shard {
         }
     }
 
-    /// Takes a record about a consumer group.
+    /// Applies a consumer group record.
     pub(super) fn replay_consumer(
         &mut self,
         group: &GroupId,
@@ -139,7 +141,7 @@ impl Shard {
         }
     }
 
-    /// A tombstone takes the committed offset and every pending one.
+    /// Applies an offset tombstone: removes the committed offset and all pending ones.
     fn forget(&mut self, group: &GroupId, tp: &TopicPartition) {
         let Some(entry) = self.groups.get_mut(group) else { return };
         entry.committed.remove(tp);
@@ -153,8 +155,9 @@ impl Shard {
         }
     }
 
-    /// A group's own tombstone takes no offsets: a deletion writes theirs before it, and Kafka
-    /// writes it too when a classic group becomes a consumer group, which keeps its offsets.
+    /// Applies a group tombstone, which removes no offsets. A deletion writes the offset tombstones
+    /// first, and Kafka also writes a group tombstone when it upgrades a classic group to a
+    /// consumer group, which keeps its offsets.
     fn forget_group(&mut self, group: &GroupId) {
         let Some(found) = self.groups.get_mut(group) else { return };
         if found.classic.is_idle() {
@@ -163,7 +166,7 @@ impl Shard {
         self.drop_unused(group);
     }
 
-    /// Forgets a group that holds nothing and nobody.
+    /// Removes the group if it has no members and no offsets.
     pub(super) fn drop_unused(&mut self, group: &GroupId) {
         let unused = |found: &Group| {
             let holds_nothing = found.committed.is_empty() && found.open.is_empty();
@@ -175,8 +178,9 @@ impl Shard {
         }
     }
 
-    /// Takes the marker that ends the transaction of `producer`: its pending offsets become
-    /// committed unless the log holds a newer one, or are dropped.
+    /// Applies the marker that ends the transaction of `producer`. On commit, each pending offset
+    /// becomes committed unless the log holds a newer commit. On abort, the pending offsets are
+    /// dropped.
     pub(super) fn marker(&mut self, producer: ProducerId, decision: Decision) {
         for ((group, tp), stored) in self.pending.remove(&producer).unwrap_or_default() {
             let Some(entry) = self.groups.get_mut(&group) else { continue };

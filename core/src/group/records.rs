@@ -1,9 +1,9 @@
-//! The records of `__consumer_offsets` that offsets are kept in, byte for byte as Kafka's
-//! `OffsetCommitKey` (types 0 and 1), `OffsetCommitValue` (versions 0 to 4) and `GroupMetadataKey`
-//! (type 2). `docs/protocol.md` §9.3. Those of consumer groups are in [`super::consumer`].
+//! The offset records of `__consumer_offsets`, byte-compatible with Kafka's `OffsetCommitKey`
+//! (types 0 and 1), `OffsetCommitValue` (versions 0 to 4) and `GroupMetadataKey` (type 2). See
+//! `docs/protocol.md` §9.3. Consumer group records are in [`super::consumer`].
 //!
-//! Persisted: never renumber. Keys of other types belong to share and streams groups;
-//! they are read as [`GroupKey::Other`] and left alone.
+//! These formats are persisted: never renumber. Other key types belong to share and streams groups.
+//! They are decoded as [`GroupKey::Other`] and ignored.
 
 use alloc::sync::Arc;
 
@@ -15,18 +15,18 @@ use crate::types::{Offset, TopicId, TopicPartition};
 use super::GroupId;
 use super::consumer::ConsumerKey;
 
-/// Key type of an offset commit as old brokers wrote it; the fields are those of type 1.
+/// Legacy key type of an offset commit, with the same fields as type 1.
 const OFFSET_COMMIT_LEGACY: i16 = 0;
 /// Key type of an offset commit.
 const OFFSET_COMMIT: i16 = 1;
 /// Key type of a classic group's metadata.
 const GROUP_METADATA: i16 = 2;
-/// The version that is written, unless the commit names a retention time.
+/// The version that is written, unless the commit specifies a retention time.
 const VALUE_VERSION: i16 = 4;
-/// The only version with an expire timestamp; without leader epoch and topic id.
+/// The only version with an expire timestamp. It has no leader epoch or topic id.
 const VALUE_VERSION_RETENTION: i16 = 1;
 
-/// What a record of `__consumer_offsets` is about.
+/// The key of a record in `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum GroupKey {
     /// A group's offset for a partition.
@@ -36,23 +36,23 @@ pub enum GroupKey {
         /// The partition.
         tp: TopicPartition,
     },
-    /// A classic group's members; a null value says that the group is gone.
+    /// The metadata of a classic group. A null value deletes the group.
     Classic(GroupId),
-    /// Something about a consumer group.
+    /// A consumer group record.
     Consumer {
         /// The group.
         group: GroupId,
-        /// What.
+        /// The record type and the remaining key fields.
         what: ConsumerKey,
     },
-    /// Something this release keeps no memory of, with its type.
+    /// A key type that this release ignores.
     Other(i16),
 }
 
 impl GroupKey {
-    /// Writes the key. Strings longer than 32767 bytes were refused before.
+    /// Encodes the key. Strings longer than 32767 bytes have already been rejected.
     ///
-    /// [`GroupKey::Other`] is never written; its type alone is what comes out.
+    /// [`GroupKey::Other`] is never written to the log; only its type is encoded.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
@@ -79,10 +79,10 @@ impl GroupKey {
         out.freeze()
     }
 
-    /// Reads a key.
+    /// Decodes a key.
     ///
     /// # Errors
-    /// When the bytes do not hold a key of their type.
+    /// Fails if the bytes are not a valid key of their type.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         Ok(match reader.i16()? {
@@ -100,26 +100,26 @@ impl GroupKey {
     }
 }
 
-/// An offset as it is committed.
+/// The value of an offset commit record.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OffsetValue {
-    /// The offset the group goes on from.
+    /// The next offset that the group consumes.
     pub offset: Offset,
     /// Leader epoch of the last consumed record, or -1.
     pub leader_epoch: i32,
-    /// What the client keeps beside it; "" when it gave none.
+    /// The client metadata; "" if the client sent none.
     pub metadata: Arc<str>,
-    /// When it was committed, in ms of the wall clock.
+    /// Wall-clock time of the commit, in ms.
     pub commit_timestamp_ms: i64,
-    /// When it goes, in ms of the wall clock; only when the commit named a retention time.
+    /// Wall-clock expiry time, in ms. Set only if the commit specified a retention time.
     pub expire_timestamp_ms: Option<i64>,
-    /// The topic's id at the time, zero when unknown.
+    /// The topic id at commit time, zero if unknown.
     pub topic_id: TopicId,
 }
 
 impl OffsetValue {
-    /// The value as a reader of its record will see it: version 1, which an expire timestamp
-    /// asks for, has no room for the leader epoch and the topic id.
+    /// Returns the value as it reads back from the log. An expire timestamp requires version 1,
+    /// which has no leader epoch or topic id.
     #[must_use]
     pub fn as_written(mut self) -> Self {
         if self.expire_timestamp_ms.is_some() {
@@ -129,7 +129,7 @@ impl OffsetValue {
         self
     }
 
-    /// Writes the value: version 4, or 1 when there is an expire timestamp.
+    /// Encodes the value as version 4, or as version 1 if it has an expire timestamp.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let version = match self.expire_timestamp_ms {
@@ -169,10 +169,10 @@ impl OffsetValue {
         out.freeze()
     }
 
-    /// Reads a value of version 0 to 4.
+    /// Decodes a value of version 0 to 4.
     ///
     /// # Errors
-    /// When the version is unknown or the bytes do not hold it.
+    /// Fails if the version is unknown or the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let version = reader.i16()?;
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_key_has_kafkas_bytes() {
+    fn offset_key_encoding_matches_kafka() {
         let key = GroupKey::Offset { group: Arc::from("g"), tp: TopicPartition::new("in", 7) };
         let golden = b"\x00\x01\x00\x01g\x00\x02in\x00\x00\x00\x07";
         assert_eq!(&key.encode()[..], golden);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_classic_group_key_and_those_of_other_groups_are_told_apart() {
+    fn classic_group_key_is_distinguished_from_other_types() {
         let key = GroupKey::Classic(Arc::from("g"));
         assert_eq!(&key.encode()[..], b"\x00\x02\x00\x01g");
         assert_eq!(GroupKey::decode(b"\x00\x02\x00\x01g"), Ok(key));
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn every_version_of_a_value_has_kafkas_bytes() {
+    fn offset_value_encoding_matches_kafka_in_every_version() {
         const OFFSET: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 10];
         const TIME: &[u8] = &[0, 0, 0, 0, 1, 2, 3, 4];
         const EXPIRE: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 99];
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn version_4_is_written_unless_a_retention_time_asks_for_version_1() {
+    fn version_4_is_written_unless_retention_requires_version_1() {
         assert_eq!(value().encode()[..2], [0, 4]);
         let expiring = OffsetValue { expire_timestamp_ms: Some(5), ..value() };
         assert_eq!(expiring.encode()[..2], [0, 1]);
@@ -279,13 +279,13 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_refused() {
+    fn unknown_value_version_is_rejected() {
         assert_eq!(OffsetValue::decode(&[0, 5, 0]), Err(RecordFault::UnknownVersion(5)));
     }
 
     proptest! {
         #[test]
-        fn what_is_written_is_what_is_read(
+        fn offset_value_round_trips(
             offset: i64, leader_epoch: i32, metadata in ".{0,40}", commit_timestamp_ms: i64,
             expire_timestamp_ms in proptest::option::of(0_i64..), id: u128,
         ) {
@@ -297,7 +297,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_panic_the_readers(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn decode_does_not_panic_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let _ = GroupKey::decode(&bytes);
             let _ = OffsetValue::decode(&bytes);
         }

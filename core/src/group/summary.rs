@@ -1,4 +1,4 @@
-//! Which groups a log of `__consumer_offsets` holds, for people: one line a group.
+//! A human-readable summary of the groups in a `__consumer_offsets` log, one line per group.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -9,23 +9,23 @@ use bytes::Bytes;
 use super::records::GroupKey;
 use crate::codec::Reader;
 
-/// What is known of one group.
+/// The live records of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Counted {
     kind: &'static str,
     offsets: BTreeSet<(String, i32)>,
-    /// Records that are neither offsets nor gone.
+    /// Keys of the live records that are not offsets.
     others: BTreeSet<Bytes>,
 }
 
-/// Groups by name.
+/// A summary of the groups in a log, by group id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSummary {
     groups: BTreeMap<String, Counted>,
 }
 
 impl GroupSummary {
-    /// Takes the next record; one that cannot be read counts for nothing.
+    /// Applies the next record. A record whose key cannot be decoded is ignored.
     pub fn replay(&mut self, key: &Bytes, value: Option<&Bytes>) {
         let mut reader = Reader::new(key);
         let (Ok(kind), Ok(group)) = (reader.i16(), reader.string()) else { return };
@@ -53,13 +53,13 @@ impl GroupSummary {
         }
     }
 
-    /// How many groups there are.
+    /// Returns the number of groups.
     #[must_use]
     pub fn len(&self) -> usize {
         self.groups.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no groups.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_counts_as_long_as_something_of_it_is_left() {
+    fn group_is_listed_while_it_has_live_records() {
         let mut groups = GroupSummary::default();
         let offset = Bytes::from_static(b"\x00\x01\x00\x01g\x00\x02in\x00\x00\x00\x07");
         let classic = Bytes::from_static(b"\x00\x02\x00\x01g");

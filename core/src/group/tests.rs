@@ -1,4 +1,4 @@
-//! What the group coordinator answers, row by row.
+//! Tests for offset commit, fetch, deletion and expiry in the group coordinator.
 
 use alloc::vec;
 
@@ -42,11 +42,11 @@ pub(super) const fn txn(producer_id: ProducerId) -> TxnOffsets {
     TxnOffsets { producer_id, producer_epoch: 0, guard: None }
 }
 
-/// Takes the one append that is waiting to be made.
+/// Takes the next effect, which must be an append.
 pub(super) fn the_append(groups: &mut GroupCoordinator) -> AppendId {
     match groups.poll_effect() {
         Some(GroupEffect::Append { id, .. }) => id,
-        other => panic!("an append was expected, not {other:?}"),
+        other => panic!("expected an append, got {other:?}"),
     }
 }
 
@@ -56,7 +56,7 @@ fn codes(groups: &mut GroupCoordinator) -> Vec<ErrorCode> {
             .iter()
             .map(|(_, result)| result.as_ref().err().map_or(ErrorCode::None, ErrorCode::from))
             .collect(),
-        other => panic!("an answer was expected, not {other:?}"),
+        other => panic!("expected a commit response, got {other:?}"),
     }
 }
 
@@ -75,7 +75,7 @@ fn at(offset: Offset) -> FetchedOffset {
 }
 
 #[test]
-fn a_commit_is_visible_when_it_is_persisted_and_answered_then() {
+fn commit_is_visible_and_acknowledged_once_persisted() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &commit_of("g", 4));
     let id = the_append(&mut groups);
@@ -87,13 +87,17 @@ fn a_commit_is_visible_when_it_is_persisted_and_answered_then() {
 }
 
 #[test]
-fn staged_offsets_are_unstable_from_their_append_to_their_marker() {
+fn pending_offsets_are_unstable_from_append_to_marker() {
     for (decision, after) in [(Decision::Commit, at(10)), (Decision::Abort, at(4))] {
         let mut groups = coordinator();
         groups.commit(NOW, TO, &commit_of("g", 4));
         persist(&mut groups, 0);
         groups.commit_txn(NOW, TO, &commit_of("g", 10), txn(5));
-        assert_eq!(fetch(&groups, "g", true), FetchedOffset::Unstable, "appended only");
+        assert_eq!(
+            fetch(&groups, "g", true),
+            FetchedOffset::Unstable,
+            "appended but not persisted"
+        );
         assert_eq!(persist(&mut groups, 1), [ErrorCode::None]);
         assert_eq!(fetch(&groups, "g", true), FetchedOffset::Unstable);
         assert_eq!(fetch(&groups, "g", false), at(4));
@@ -103,7 +107,7 @@ fn staged_offsets_are_unstable_from_their_append_to_their_marker() {
 }
 
 #[test]
-fn the_later_of_two_staged_offsets_wins_and_the_next_transaction_does_not_see_it_p19() {
+fn last_pending_offset_wins_and_later_markers_are_ignored_p19() {
     let mut groups = coordinator();
     groups.commit_txn(NOW, TO, &commit_of("g", 5), txn(5));
     persist(&mut groups, 0);
@@ -117,7 +121,7 @@ fn the_later_of_two_staged_offsets_wins_and_the_next_transaction_does_not_see_it
 }
 
 #[test]
-fn a_plain_commit_made_later_in_the_log_beats_the_transactions_offset() {
+fn later_non_transactional_commit_overrides_pending_offset() {
     let mut groups = coordinator();
     groups.commit_txn(NOW, TO, &commit_of("g", 10), txn(5));
     persist(&mut groups, 0);
@@ -128,7 +132,7 @@ fn a_plain_commit_made_later_in_the_log_beats_the_transactions_offset() {
 }
 
 #[test]
-fn the_marker_of_one_transaction_leaves_the_others_staged_offset_alone_p20() {
+fn marker_does_not_affect_other_producers_pending_offsets_p20() {
     let mut groups = coordinator();
     for (base, producer, offset) in [(0, 5, 10), (1, 6, 20)] {
         groups.commit_txn(NOW, TO, &commit_of("g", offset), txn(producer));
@@ -142,10 +146,10 @@ fn the_marker_of_one_transaction_leaves_the_others_staged_offset_alone_p20() {
 }
 
 #[test]
-fn who_may_commit_to_a_group_without_members_p21() {
+fn commit_validation_for_group_without_members_p21() {
     use ErrorCode::{GroupIdNotFound, IllegalGeneration, None as Ok, UnknownMemberId};
     let table = [
-        // known group, transactional, version, generation, member, answer
+        // group exists, transactional, version, generation, member id, expected error code
         (false, true, 5, 5, "", IllegalGeneration),
         (false, true, 6, 5, "", GroupIdNotFound),
         (false, true, 3, -1, "", Ok),
@@ -180,13 +184,13 @@ fn who_may_commit_to_a_group_without_members_p21() {
             assert_eq!(persist(&mut groups, 1), [Ok], "{row:?}");
         } else {
             assert_eq!(codes(&mut groups), [code], "{row:?}");
-            assert_eq!(groups, before, "a refused commit stages nothing: {row:?}");
+            assert_eq!(groups, before, "a rejected commit must not change state: {row:?}");
         }
     }
 }
 
 #[test]
-fn only_transactional_commits_refuse_the_empty_group_id() {
+fn only_transactional_commits_reject_empty_group_id() {
     let mut groups = coordinator();
     groups.commit_txn(NOW, TO, &commit_of("", 4), txn(5));
     assert_eq!(codes(&mut groups), [ErrorCode::InvalidGroupId]);
@@ -196,7 +200,7 @@ fn only_transactional_commits_refuse_the_empty_group_id() {
 }
 
 #[test]
-fn metadata_is_measured_in_utf_16_units_and_refused_for_its_partition_only() {
+fn metadata_limit_counts_utf_16_units_per_partition() {
     let mut groups = coordinator();
     let mut commit = commit_of("g", 4);
     let mut long = commit.partitions[0].clone();
@@ -214,7 +218,7 @@ fn metadata_is_measured_in_utf_16_units_and_refused_for_its_partition_only() {
 }
 
 #[test]
-fn a_commit_with_nothing_left_writes_nothing_p27() {
+fn commit_without_valid_partitions_appends_nothing_p27() {
     let mut groups = coordinator();
     let mut commit = commit_of("g", 4);
     commit.partitions[0].metadata = Some(Arc::from("x".repeat(4_097)));
@@ -225,7 +229,7 @@ fn a_commit_with_nothing_left_writes_nothing_p27() {
 }
 
 #[test]
-fn a_failed_append_leaves_nothing_pending_and_has_its_code_translated_p27() {
+fn failed_append_leaves_no_pending_offset_and_translates_error_p27() {
     use ErrorCode as E;
     let table = [
         (E::NetworkException, E::CoordinatorLoadInProgress),
@@ -254,7 +258,7 @@ fn a_failed_append_leaves_nothing_pending_and_has_its_code_translated_p27() {
 }
 
 #[test]
-fn a_partition_that_is_loading_or_elsewhere_says_so() {
+fn requests_fail_while_partition_is_loading_or_not_owned() {
     let mut groups = GroupCoordinator::new(GroupConfig { partitions: 1, ..Default::default() });
     groups.commit(NOW, TO, &commit_of("g", 4));
     assert_eq!(codes(&mut groups), [ErrorCode::NotCoordinator]);
@@ -267,7 +271,7 @@ fn a_partition_that_is_loading_or_elsewhere_says_so() {
 }
 
 #[test]
-fn resigning_answers_whoever_waits_and_forgets_the_late_result() {
+fn resign_fails_pending_requests_and_ignores_late_append_result() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &commit_of("g", 4));
     let id = the_append(&mut groups);
@@ -280,7 +284,7 @@ fn resigning_answers_whoever_waits_and_forgets_the_late_result() {
 }
 
 #[test]
-fn an_offset_of_a_deleted_namesake_is_no_offset() {
+fn offset_of_recreated_topic_is_not_returned() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &commit_of("g", 4));
     persist(&mut groups, 0);
@@ -292,7 +296,7 @@ fn an_offset_of_a_deleted_namesake_is_no_offset() {
 }
 
 #[test]
-fn fetching_all_lists_what_was_committed_and_calls_it_unstable_under_an_open_transaction() {
+fn fetch_all_lists_committed_offsets_and_reports_unstable_ones() {
     let mut groups = coordinator();
     groups.commit_txn(NOW, TO, &commit_of("g", 4), txn(5));
     persist(&mut groups, 0);
@@ -305,25 +309,25 @@ fn fetching_all_lists_what_was_committed_and_calls_it_unstable_under_an_open_tra
 }
 
 #[test]
-fn a_retention_time_writes_value_version_1() {
+fn retention_time_selects_value_version_1() {
     let mut groups = coordinator();
     let commit = OffsetCommit { retention_ms: Some(500), ..commit_of("g", 4) };
     groups.commit(NOW, TO, &commit);
     let Some(GroupEffect::Append { records, .. }) = groups.poll_effect() else {
-        panic!("an append was expected");
+        panic!("expected an append");
     };
     let value = OffsetValue::decode(records[0].1.as_ref().unwrap()).unwrap();
     assert_eq!(value.expire_timestamp_ms, Some(1_500));
     let commit = OffsetCommit { retention_ms: Some(-1), ..commit_of("g", 4) };
     groups.commit(NOW, TO, &commit);
     let Some(GroupEffect::Append { records, .. }) = groups.poll_effect() else {
-        panic!("an append was expected");
+        panic!("expected an append");
     };
     assert_eq!(records[0].1.as_ref().unwrap()[..2], [0, 4]);
 }
 
 #[test]
-fn a_deleted_topic_takes_committed_and_staged_offsets() {
+fn topic_deletion_removes_committed_and_pending_offsets() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &commit_of("g", 4));
     persist(&mut groups, 0);
@@ -339,7 +343,7 @@ fn a_deleted_topic_takes_committed_and_staged_offsets() {
 }
 
 #[test]
-fn a_deleted_topic_takes_what_is_only_committed_and_what_is_only_staged() {
+fn topic_deletion_removes_committed_only_and_pending_only_offsets() {
     for staged in [false, true] {
         let mut groups = coordinator();
         if staged {
@@ -352,12 +356,12 @@ fn a_deleted_topic_takes_what_is_only_committed_and_what_is_only_staged() {
         let id = the_append(&mut groups);
         groups.appended(NOW, id, Ok(1));
         groups.marker(0, 5, Decision::Commit);
-        assert_eq!(fetch(&groups, "g", true), FetchedOffset::None, "staged: {staged}");
+        assert_eq!(fetch(&groups, "g", true), FetchedOffset::None, "pending: {staged}");
     }
 }
 
 #[test]
-fn a_group_that_is_being_deleted_is_not_found_by_another_deletion() {
+fn group_being_deleted_is_not_found_by_second_deletion() {
     let mut groups = coordinator();
     let group: GroupId = Arc::from("g");
     groups.commit(NOW, TO, &commit_of("g", 4));
@@ -373,7 +377,7 @@ fn a_group_that_is_being_deleted_is_not_found_by_another_deletion() {
 }
 
 #[test]
-fn texts_that_no_record_has_room_for_are_refused_and_the_longest_are_taken() {
+fn strings_longer_than_32767_bytes_are_rejected() {
     let mut groups = GroupCoordinator::new(GroupConfig {
         partitions: 1,
         offset_metadata_units_max: 100_000,
@@ -397,7 +401,7 @@ fn texts_that_no_record_has_room_for_are_refused_and_the_longest_are_taken() {
 }
 
 #[test]
-fn a_group_that_something_is_written_for_does_not_keep_the_offsets_of_others() {
+fn in_flight_append_does_not_block_expiry_of_other_groups() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &commit_of("g", 4));
     persist(&mut groups, 0);
@@ -422,7 +426,7 @@ fn an_offset() -> OffsetValue {
 }
 
 #[test]
-fn a_record_of_a_producer_is_staged_only_where_its_batch_is_transactional() {
+fn loaded_offset_is_pending_only_if_batch_is_transactional() {
     let mut groups = GroupCoordinator::new(GroupConfig { partitions: 1, ..Default::default() });
     groups.load(0);
     let value = an_offset();
@@ -436,7 +440,7 @@ fn a_record_of_a_producer_is_staged_only_where_its_batch_is_transactional() {
 }
 
 #[test]
-fn an_offset_that_is_being_staged_makes_those_of_its_own_group_unstable() {
+fn in_flight_transactional_offset_makes_only_its_group_unstable() {
     let mut groups = coordinator();
     for group in ["g", "other"] {
         groups.commit(NOW, TO, &commit_of(group, 4));
@@ -448,7 +452,7 @@ fn an_offset_that_is_being_staged_makes_those_of_its_own_group_unstable() {
 }
 
 #[test]
-fn an_offset_of_an_older_version_without_an_expire_time_has_none() {
+fn version_1_expire_timestamp_of_minus_one_means_none() {
     let mut value = vec![0, 1];
     value.extend_from_slice(&4_i64.to_be_bytes());
     value.extend_from_slice(&[0, 0]);
@@ -462,7 +466,7 @@ fn an_offset_of_an_older_version_without_an_expire_time_has_none() {
 }
 
 #[test]
-fn a_group_is_dead_while_its_deletion_is_written_and_unknown_after() {
+fn group_is_dead_during_deletion_and_unknown_afterwards() {
     let mut groups = coordinator();
     let group: GroupId = Arc::from("g");
     groups.commit_txn(NOW, TO, &commit_of("g", 4), txn(5));
@@ -482,7 +486,7 @@ fn a_group_is_dead_while_its_deletion_is_written_and_unknown_after() {
 }
 
 #[test]
-fn a_record_that_cannot_be_read_keeps_its_partition_from_being_served() {
+fn undecodable_record_prevents_partition_from_being_served() {
     let mut groups = GroupCoordinator::new(GroupConfig { partitions: 1, ..Default::default() });
     groups.load(0);
     let key = GroupKey::Offset { group: Arc::from("g"), tp: in0() }.encode();
@@ -495,7 +499,7 @@ fn a_record_that_cannot_be_read_keeps_its_partition_from_being_served() {
 }
 
 #[test]
-fn offsets_expire_after_their_retention_unless_a_transaction_is_open() {
+fn offsets_expire_after_retention_unless_transaction_is_open() {
     let at_ms = |wall_ms| Now { wall_ms, ..NOW };
     let due = NOW.wall_ms + GroupConfig::default().offsets_retention_ms;
     let mut groups = coordinator();
@@ -511,13 +515,13 @@ fn offsets_expire_after_their_retention_unless_a_transaction_is_open() {
     groups.expire_offsets(at_ms(due));
     let id = the_append(&mut groups);
     groups.expire_offsets(at_ms(due));
-    assert_eq!(groups.poll_effect(), None, "it is being written");
+    assert_eq!(groups.poll_effect(), None, "the tombstones are in flight");
     groups.appended(NOW, id, Ok(2));
     assert_eq!(groups.state("g"), None);
 }
 
 #[test]
-fn an_expire_timestamp_of_the_commit_wins_over_the_retention() {
+fn expire_timestamp_overrides_retention_time() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &OffsetCommit { retention_ms: Some(500), ..commit_of("g", 4) });
     persist(&mut groups, 0);
@@ -530,7 +534,7 @@ fn an_expire_timestamp_of_the_commit_wins_over_the_retention() {
 }
 
 #[test]
-fn a_groups_own_tombstone_takes_no_offsets() {
+fn group_tombstone_does_not_remove_offsets() {
     let mut groups = GroupCoordinator::new(GroupConfig { partitions: 1, ..Default::default() });
     groups.load(0);
     let group: GroupId = Arc::from("g");

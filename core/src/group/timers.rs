@@ -1,4 +1,4 @@
-//! All deadlines of all groups, ordered by time.
+//! The timers of all groups, ordered by deadline.
 
 use alloc::collections::BTreeSet;
 
@@ -6,16 +6,16 @@ use super::GroupId;
 use super::ids::MemberId;
 use crate::time::Timestamp;
 
-/// What a member of a consumer group has a deadline for.
+/// The kind of timeout for a member of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Alarm {
-    /// To say that it is there.
+    /// The member must send a heartbeat.
     Session,
-    /// To let go of partitions.
+    /// The member must revoke partitions.
     Rebalance,
-    /// To join again, of one that speaks the classic protocol.
+    /// A classic-protocol member must rejoin.
     Join,
-    /// To ask for its assignment, of one that speaks the classic protocol.
+    /// A classic-protocol member must send SyncGroup.
     Sync,
 }
 
@@ -23,20 +23,20 @@ impl Alarm {
     pub(super) const ALL: [Self; 4] = [Self::Session, Self::Rebalance, Self::Join, Self::Sync];
 }
 
-/// What is to happen at a deadline.
+/// Identifies a timer within a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum TimerKey {
-    /// A member, or one that was only given an id, was silent for its session.
+    /// Session timeout of a classic member, or of a pending member that was only given an id.
     Session(MemberId),
-    /// The members had their time to join.
+    /// Timeout for the members to send JoinGroup.
     Join,
-    /// The members had their time to ask for their assignment.
+    /// Timeout for the members to send SyncGroup.
     Sync,
-    /// Of a member of a consumer group.
+    /// A timeout of a consumer group member.
     Consumer(Alarm, MemberId),
 }
 
-/// The deadlines. Taking and changing one costs the logarithm of how many there are.
+/// The timer queue. Setting, cancelling and popping a timer take logarithmic time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Timers {
     due: BTreeSet<(Timestamp, GroupId, TimerKey)>,
@@ -59,7 +59,7 @@ impl Timers {
         self.due.first().map(|(at, ..)| *at)
     }
 
-    /// Takes one that is due.
+    /// Removes and returns the earliest expired timer.
     pub(super) fn pop(&mut self, now: Timestamp) -> Option<(GroupId, TimerKey)> {
         if self.next()? > now {
             return None;

@@ -1,4 +1,4 @@
-//! What operators are shown of groups, for who looks at some of them at a time.
+//! Read-only views of groups for monitoring, designed to be read incrementally.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,42 +8,42 @@ use super::offsets::{Group, Shard};
 use super::{GroupCoordinator, GroupId, MemberId, Phase};
 use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 
-/// A group and how it is.
+/// A summary of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SeenGroup {
-    /// Its id.
+    /// The group id.
     pub id: GroupId,
-    /// Its state's name.
+    /// The name of the group's state.
     pub state: &'static str,
-    /// Whether it follows the protocol of KIP-848.
+    /// Whether the group uses the consumer protocol (KIP-848).
     pub is_consumer: bool,
-    /// How many members it has.
+    /// The number of members.
     pub members: usize,
 }
 
-/// A member and what it reads.
+/// A member and its assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SeenMember {
-    /// Its id.
+    /// The member id.
     pub id: MemberId,
-    /// Its instance id, if it is a static one.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// The client's name for itself.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is connected from.
+    /// The client address.
     pub client_host: Arc<str>,
-    /// Its partitions, by topic; none where its assignment cannot be read.
+    /// The assigned partitions, by topic. Empty if the assignment cannot be decoded.
     pub partitions: Vec<(TopicName, Vec<i32>)>,
 }
 
 impl GroupCoordinator {
-    /// The partitions of `__consumer_offsets` that are served here, from one on.
+    /// Returns the active partitions of `__consumer_offsets`, starting at `partition`.
     pub(crate) fn served_from(&self, partition: i32) -> impl Iterator<Item = i32> {
         let served = self.shards.range(partition..);
         served.filter(|(_, phase)| matches!(phase, Phase::Active(_))).map(|(at, _)| *at)
     }
 
-    /// The groups of one of them.
+    /// Returns the groups of one partition.
     pub(crate) fn seen_in(&self, partition: i32) -> impl Iterator<Item = SeenGroup> {
         let shard = match self.shards.get(&partition) {
             Some(Phase::Active(shard)) => Some(shard),
@@ -67,7 +67,7 @@ impl GroupCoordinator {
         })
     }
 
-    /// The members of a group; none when it is gone.
+    /// Returns the members of a group, or none if the group no longer exists.
     pub(crate) fn seen_members(&self, group: &SeenGroup) -> Vec<SeenMember> {
         if group.is_consumer {
             let found = self.describe_consumer(&group.id);
@@ -93,8 +93,8 @@ impl GroupCoordinator {
         seen.collect()
     }
 
-    /// Committed offsets of a group behind a partition, at most so many. `topic_id` gives a topic's
-    /// current id: offsets of a deleted namesake are none.
+    /// Returns up to `max` committed offsets of a group, for partitions after `after`. `topic_id`
+    /// returns a topic's current id. The offset is `None` if its topic was deleted or recreated.
     pub(crate) fn seen_offsets(
         &self,
         group: &str,

@@ -11,58 +11,59 @@ use crate::group::ids::CONSUMER;
 use crate::group::offsets::Group;
 use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, Phase};
 
-/// The kind of classic groups.
+/// The group type of classic groups.
 const CLASSIC: &str = "classic";
 
-/// A group as it is described.
+/// A group in a DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DescribedGroup {
-    /// Its state.
+    /// The group state.
     pub state: GroupState,
-    /// Its kind, "" for a simple one.
+    /// The protocol type; "" for a simple group.
     pub protocol_type: Arc<str>,
-    /// The protocol, while it is Stable.
+    /// The selected protocol; "" unless the group is Stable.
     pub protocol: Arc<str>,
-    /// Its members.
+    /// The members.
     pub members: Vec<DescribedMember>,
 }
 
-/// A member as it is described. Metadata is told of Stable groups only. While a group rebalances,
-/// its members have what they were assigned before.
+/// A member in a DescribeGroups response. Metadata is returned only for Stable groups. During a
+/// rebalance, members report their previous assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DescribedMember {
-    /// Its id.
+    /// The member id.
     pub id: MemberId,
-    /// Its instance id, if it is a static one.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// The client's name for itself.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is connected from.
+    /// The client address.
     pub client_host: Arc<str>,
-    /// What it said for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
-    /// What it was assigned.
+    /// The member's assignment.
     pub assignment: Bytes,
 }
 
-/// A group as it is listed.
+/// A group in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ListedGroup {
-    /// Its id.
+    /// The group id.
     pub id: GroupId,
-    /// Its state's name.
+    /// The name of the group's state.
     pub state: &'static str,
-    /// Its kind, "" for a simple one.
+    /// The protocol type; "" for a simple group.
     pub protocol_type: Arc<str>,
-    /// Which protocol it follows: `classic` or `consumer`.
+    /// The group type: `classic` or `consumer`.
     pub kind: &'static str,
 }
 
 impl GroupCoordinator {
-    /// Describes a group.
+    /// Describes a classic group.
     ///
     /// # Errors
-    /// [`GroupError::GroupIdNotFound`], and where its partition is.
+    /// Returns [`GroupError::GroupIdNotFound`] if there is no such classic group. Also fails if its
+    /// partition is loading or is not served by this node.
     pub fn describe(&self, group: &str) -> Result<DescribedGroup, GroupError> {
         let partition = self.coordinator_for(group)?;
         let Some(Phase::Active(shard)) = self.shards.get(&partition) else {
@@ -76,10 +77,11 @@ impl GroupCoordinator {
         Ok(found.classic.describe(state))
     }
 
-    /// Every group of this node.
+    /// Lists all groups that this node coordinates.
     ///
     /// # Errors
-    /// [`GroupError::Loading`] while a partition is, for then there may be more.
+    /// Returns [`GroupError::Loading`] while any partition is loading, because the list could be
+    /// incomplete.
     pub fn list(&self) -> Result<Vec<ListedGroup>, GroupError> {
         let mut listed = Vec::new();
         for phase in self.shards.values() {

@@ -1,4 +1,4 @@
-//! Time is over: for a silent member, for joining, for asking for an assignment.
+//! Handles session, join and sync timeouts.
 
 use alloc::vec::Vec;
 
@@ -8,13 +8,13 @@ use crate::group::{GroupCoordinator, GroupError, GroupState};
 use crate::time::{Now, Timestamp};
 
 impl GroupCoordinator {
-    /// When [`Self::tick`] has something to do.
+    /// Returns the next time at which [`Self::tick`] must be called.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
         self.timers.next()
     }
 
-    /// Does what is due.
+    /// Processes all expired timers.
     pub fn tick(&mut self, now: Now) {
         while let Some((group, key)) = self.timers.pop(now.at) {
             let partition = self.partition_of(&group);
@@ -47,7 +47,7 @@ impl Classic {
         }
     }
 
-    /// Members that never asked for their assignment are out.
+    /// Removes the members that did not send SyncGroup in time.
     fn sync_time_over(&mut self, turn: &mut Turn<'_>) {
         self.sync_at = None;
         let rebalances = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);

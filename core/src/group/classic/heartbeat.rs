@@ -6,13 +6,15 @@ use crate::group::{GroupCoordinator, GroupError, GroupState};
 use crate::time::Now;
 
 impl GroupCoordinator {
-    /// A member is alive.
+    /// Handles a Heartbeat request.
     ///
     /// # Errors
-    /// What it is to do: join again ([`GroupError::RebalanceInProgress`]), or start over.
+    /// Returns [`GroupError::RebalanceInProgress`] if the member must rejoin, or another error if
+    /// its membership is not valid.
     pub fn heartbeat(&mut self, now: Now, beat: &Heartbeat) -> Result<(), GroupError> {
         let partition = match self.members_partition(&beat.group) {
-            // It has nothing to ask of the group, and is to keep its assignment meanwhile.
+            // The heartbeat needs no group state, and the member should keep its assignment during
+            // the load.
             Err(GroupError::Loading) => return Ok(()),
             found => found?,
         };
@@ -24,7 +26,7 @@ impl GroupCoordinator {
         done.unwrap_or(Err(GroupError::UnknownMember))
     }
 
-    /// A commit of a member's is a sign of its life, too.
+    /// Refreshes a member's session, because an offset commit also counts as a heartbeat.
     pub(in crate::group) fn committed_by(
         &mut self,
         now: Now,

@@ -17,13 +17,14 @@ use crate::group::{GroupCoordinator, GroupError, GroupReply, GroupState, Phase, 
 use crate::io::RequestId;
 use crate::time::Now;
 
-/// Longest name in a Join, in bytes, so that with a uuid behind it it still is a string that can
-/// be kept.
+/// Maximum length in bytes of a name in a JoinGroup request. Leaves room for the UUID suffix, so
+/// that a member id still fits in a stored string.
 const NAME_BYTES_MAX: usize = STRING_BYTES_MAX - UUID_BYTES - 1;
 const UUID_BYTES: usize = 36;
 
 impl GroupCoordinator {
-    /// A member joins. The answer comes as [`GroupReply::Join`] when the generation begins.
+    /// Handles a JoinGroup request. Responds with [`GroupReply::Join`] when the next generation
+    /// starts.
     pub fn join(&mut self, now: Now, to: RequestId, mut join: JoinGroup) {
         let checked = self.check_join(&mut join);
         let partition = match checked {
@@ -89,7 +90,7 @@ impl GroupCoordinator {
         Arc::from(format!("{name}-{}", uuid_text(self.ids.next_id().0)))
     }
 
-    /// The static member that took over is persisted, or is not.
+    /// Completes the JoinGroup of a returning static member after its record is persisted.
     pub(in crate::group) fn replaced(
         &mut self,
         now: Now,
@@ -110,7 +111,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The static member that took over was not persisted.
+    /// Reverts the replacement of a static member after its record failed to persist.
     pub(in crate::group) fn not_replaced(&mut self, now: Now, replacing: &Replacing) {
         let group = &replacing.before.group;
         if let Ok(partition) = self.members_partition(group) {
@@ -121,19 +122,20 @@ impl GroupCoordinator {
     }
 }
 
-/// A static member that came back while the group is Stable, being persisted. It has taken over
-/// already: the record of another one's return, written meanwhile, must not bring the old id back.
+/// The replacement of a static member in a Stable group, while its record is in flight. The
+/// replacement is already applied in memory, so that a record written meanwhile for another static
+/// member does not restore the old member id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Replacing {
     pub(in crate::group) new: MemberId,
-    /// What it was before, as a Join that makes it that again.
+    /// The previous member state, as a JoinGroup request that restores it.
     pub(in crate::group) before: Box<JoinGroup>,
     pub(in crate::group) leader_before: Option<MemberId>,
     pub(in crate::group) generation: i32,
 }
 
 impl Classic {
-    /// `id` is the member's own, or the one it would be given.
+    /// Handles a JoinGroup request. `id` is the member's id, or the id to assign if it has none.
     fn join(&mut self, turn: &mut Turn<'_>, to: RequestId, join: JoinGroup, id: MemberId) {
         if !self.has_room_for(turn, &join.member) {
             crate::mark!(GroupFull);
@@ -169,8 +171,8 @@ impl Classic {
         }
     }
 
-    /// A member without an id is given one. Who can be asked to come again with it is asked to,
-    /// so that a client whose answer is lost leaves no member behind (KIP-394).
+    /// Assigns an id to a new dynamic member. A client that supports MEMBER_ID_REQUIRED must rejoin
+    /// with that id, so that a lost response does not leave an orphaned member (KIP-394).
     fn join_dynamic(&mut self, turn: &mut Turn<'_>, to: RequestId, join: JoinGroup, id: MemberId) {
         if !join.knows_member_id_required {
             return self.add_joining(turn, to, join, id);
@@ -193,9 +195,9 @@ impl Classic {
         let unchanged = member.protocols == join.protocols;
         let again = match self.state {
             GroupState::PreparingRebalance => true,
-            // The answer to its first Join may have been lost.
+            // The response to the member's first JoinGroup may have been lost.
             GroupState::CompletingRebalance => !unchanged,
-            // The leader joins again to have a new assignment.
+            // The leader rejoins to trigger a new assignment.
             GroupState::Stable => !unchanged || self.is_leader(&id),
             GroupState::Empty | GroupState::Dead => {
                 return turn.refuse_join(to, &id, GroupError::UnknownMember);
@@ -234,7 +236,8 @@ impl Classic {
         self.rebalance_or_complete(turn);
     }
 
-    /// A member joins again: its older Join, if one waits, is told to.
+    /// Updates a rejoining member. Its earlier pending JoinGroup, if any, fails with
+    /// REBALANCE_IN_PROGRESS.
     fn update(&mut self, turn: &mut Turn<'_>, to: RequestId, id: &MemberId, join: &JoinGroup) {
         self.set_protocols(id, join.protocols.clone());
         let Some(member) = self.members.get_mut(id) else { return };
@@ -249,7 +252,8 @@ impl Classic {
         }
     }
 
-    /// A static member without its member id: it was restarted, and takes over from itself.
+    /// Handles a known static member that joins without a member id: it restarted and replaces its
+    /// previous instance.
     fn join_static_again(
         &mut self,
         turn: &mut Turn<'_>,
@@ -276,12 +280,13 @@ impl Classic {
             member.join = Some(to);
             self.joins_waiting += 1;
         }
-        // After the assignment was computed for the old id it cannot be used for the new one.
+        // An assignment computed for the old member id cannot be used for the new one.
         self.rebalance_or_complete(turn);
     }
 
-    /// The record of a static member's return is persisted: it is let in with its assignment,
-    /// unless the group has moved on, in which case it joins like anybody.
+    /// Responds to a returning static member after its record is persisted. The member keeps its
+    /// assignment, unless the group has changed meanwhile; the request is then handled as a regular
+    /// join.
     fn replaced(
         &mut self,
         turn: &mut Turn<'_>,
@@ -305,7 +310,8 @@ impl Classic {
         if join.knows_skip_assignment {
             reply.skip_assignment = is_leader;
         } else {
-            // Below v9 a leader cannot be told to keep the assignment: it is told another leads.
+            // Versions below 9 have no SkipAssignment. Return the old leader id so that the member
+            // does not compute an assignment.
             reply.members.clear();
             reply.leader = leader_before.clone().unwrap_or(reply.leader);
         }
@@ -322,7 +328,7 @@ impl Classic {
         before
     }
 
-    /// The record of a static member's return was not written: it is what it was.
+    /// Restores the previous static member after the record of its replacement failed to persist.
     fn not_replaced(&mut self, turn: &mut Turn<'_>, replacing: &Replacing) {
         let Replacing { new, before, .. } = replacing;
         let instance = before.instance.as_ref();
@@ -332,7 +338,7 @@ impl Classic {
         }
     }
 
-    /// The same member under a new id; whatever waits under the old one is fenced.
+    /// Moves a member to a new id. Pending requests under the old id fail with FENCED_INSTANCE_ID.
     fn take_over(&mut self, turn: &mut Turn<'_>, old: &MemberId, new: &MemberId, join: &JoinGroup) {
         if let Some(mut member) = self.members.remove(old) {
             self.refuse_waiting(turn, old, &mut member, GroupError::FencedInstance);
@@ -360,8 +366,11 @@ impl Classic {
     }
 }
 
-/// Kafka counts a protocol that a member names twice as if two members supported it, and so never
-/// chooses it. A member that names nothing else makes it fail; here such a name counts once.
+/// Removes duplicate protocols if the member lists every protocol more than once.
+///
+/// Kafka counts a protocol that a member lists twice as supported by two members, and so never
+/// selects it. Kafka fails if the member lists no other protocol; here each such protocol counts
+/// once.
 fn drop_repeated(protocols: &mut Vec<Protocol>) {
     let mut times: BTreeMap<Arc<str>, usize> = BTreeMap::new();
     for one in &*protocols {

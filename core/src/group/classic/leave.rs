@@ -10,8 +10,8 @@ use crate::io::RequestId;
 use crate::time::Now;
 
 impl GroupCoordinator {
-    /// Members leave. The answer comes as [`GroupReply::Leave`]; when it was the last member,
-    /// after that is persisted.
+    /// Handles a LeaveGroup request and responds with [`GroupReply::Leave`]. If the last member
+    /// leaves, the response waits until the empty group is persisted.
     pub fn leave(&mut self, now: Now, to: RequestId, group: &GroupId, leaving: Vec<LeavingMember>) {
         let partition = match self.members_partition(group) {
             Ok(partition) => partition,
@@ -44,12 +44,12 @@ impl Classic {
             members.push((one, result));
         }
         let reply = Box::new(LeaveReply { result: Ok(()), members });
-        // Who leaves an empty group had not joined yet.
+        // A member that leaves an empty group was only a pending member, so no rebalance is needed.
         let is_empty = self.state == GroupState::Empty;
         if reply.members.iter().any(|(_, result)| result.is_ok()) && !is_empty {
             self.rebalance_or_complete(turn);
         }
-        // The answer waits for what it brought about to be persisted.
+        // If the group became empty, respond only after its record is persisted.
         if let Some((_, Purpose::Emptied { leaving })) = turn.writes.last_mut() {
             *leaving = Some((to, reply));
         } else {

@@ -1,4 +1,5 @@
-//! A group as its record says, when a coordinator starts again.
+//! Loads and unloads classic groups, and hands them over in a conversion to or from a consumer
+//! group.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -12,8 +13,8 @@ use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, Phase};
 use crate::time::Now;
 
 impl Classic {
-    /// The group that a record describes: Stable when it has members, else Empty. Members without
-    /// a leader are to join again.
+    /// Builds a group from its record: Stable if it has members, otherwise Empty. If the record has
+    /// members but no leader, they must rejoin after the load.
     pub(in crate::group) fn from_record(record: GroupMetadata) -> Self {
         let protocol_type = Some(record.protocol_type).filter(|one| !one.is_empty());
         let mut group = Self {
@@ -65,8 +66,9 @@ impl Classic {
         }
     }
 
-    /// The group is classic still: it was to become a consumer group, and that could not be written.
-    /// Whoever waited was told to join again, and is waited for.
+    /// Restores the classic group after its upgrade to a consumer group failed to persist. The
+    /// upgrade failed all pending requests with REBALANCE_IN_PROGRESS, so an interrupted rebalance
+    /// is restarted.
     pub(in crate::group) fn taken_back(&mut self, turn: &mut Turn<'_>) {
         self.loaded(turn);
         let rebalances =
@@ -76,7 +78,7 @@ impl Classic {
         }
     }
 
-    /// Nothing here coordinates the group any more: whoever waits is told so.
+    /// Removes all members and fails their pending requests with NOT_COORDINATOR.
     fn resigned(&mut self, turn: &mut Turn<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<MemberId>>() {
             self.remove(turn, &id, GroupError::NotCoordinator);
@@ -84,7 +86,7 @@ impl Classic {
         self.dropped(turn);
     }
 
-    /// Nobody waits for the group any more.
+    /// Removes the pending members and cancels all timers of the group.
     fn dropped(&mut self, turn: &mut Turn<'_>) {
         self.drop_pending(turn);
         turn.set_timer(&mut self.join_at, super::TimerKey::Join, None);
@@ -95,7 +97,8 @@ impl Classic {
         }
     }
 
-    /// The group becomes a consumer group: whoever waits is to join that.
+    /// Prepares the upgrade to a consumer group. Pending requests fail with REBALANCE_IN_PROGRESS,
+    /// so that the members rejoin.
     pub(in crate::group) fn retire(&mut self, turn: &mut Turn<'_>) {
         let error = GroupError::RebalanceInProgress;
         for id in self.members.keys().cloned().collect::<Vec<MemberId>>() {
@@ -107,7 +110,7 @@ impl Classic {
         self.dropped(turn);
     }
 
-    /// The group of these members, who have what they are assigned.
+    /// Builds a Stable group from consumers that already have their assignments.
     pub(in crate::group) fn of_consumers(
         generation: i32,
         members: Vec<(MemberId, Member)>,
@@ -128,7 +131,7 @@ impl Classic {
         group
     }
 
-    /// Ids that were given out are forgotten.
+    /// Removes the pending members, which were given an id but have not joined with it.
     pub(in crate::group) fn drop_pending(&mut self, turn: &mut Turn<'_>) {
         for id in self.pending_joins.keys().cloned().collect::<Vec<MemberId>>() {
             self.remove_pending_join(turn, &id);
@@ -137,7 +140,7 @@ impl Classic {
 }
 
 impl GroupCoordinator {
-    /// The sessions of members that were loaded begin again.
+    /// Starts the session timers of the members of a loaded partition.
     pub(in crate::group) fn start_sessions(&mut self, now: Now, partition: i32) {
         for group in self.groups_with_members(partition) {
             self.in_group(now, partition, &group, Classic::loaded);
@@ -145,7 +148,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Lets go of everybody who waits or is waited for in a partition.
+    /// Fails the pending JoinGroup and SyncGroup requests of a partition and cancels its timers.
     pub(in crate::group) fn drop_members(&mut self, partition: i32) {
         for group in self.groups_with_members(partition) {
             self.in_group(Now::default(), partition, &group, Classic::resigned);

@@ -8,16 +8,16 @@ use bytes::Bytes;
 use crate::io::RequestId;
 use crate::time::Timestamp;
 
-/// One way of assigning that a member supports, and what it says for it.
+/// A protocol that a member supports, with the member's metadata for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Protocol {
-    /// Its name; for consumers the assignor's.
+    /// The protocol name; for consumers, the assignor name.
     pub name: Arc<str>,
-    /// What the leader is to know; for consumers the subscription.
+    /// The metadata for the group leader; for consumers, the subscription.
     pub metadata: Bytes,
 }
 
-/// A member.
+/// A member of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Member {
     pub(in crate::group) instance: Option<Arc<str>>,
@@ -25,28 +25,29 @@ pub(in crate::group) struct Member {
     pub(in crate::group) client_host: Arc<str>,
     pub(in crate::group) rebalance_timeout_ms: i32,
     pub(in crate::group) session_timeout_ms: i32,
-    /// Each name once, in the order of preference.
+    /// The supported protocols, in order of preference.
     pub(in crate::group) protocols: Vec<Protocol>,
     pub(in crate::group) assignment: Bytes,
-    /// The Join that waits, if any.
+    /// The pending JoinGroup request, if any.
     pub(in crate::group) join: Option<RequestId>,
-    /// The Sync that waits, if any.
+    /// The pending SyncGroup request, if any.
     pub(in crate::group) sync: Option<RequestId>,
-    /// It has not been through a rebalance yet.
+    /// Whether the member has yet to complete its first rebalance.
     pub(in crate::group) is_new: bool,
-    /// When its session ends; none when the end came while it was waiting for an answer.
+    /// The session deadline. `None` if it passed while the member was waiting for a response.
     pub(in crate::group) session_at: Option<Timestamp>,
 }
 
 impl Member {
-    /// What it said for a protocol; nothing when it does not support it.
+    /// Returns the member's metadata for a protocol, or empty bytes if it does not support the
+    /// protocol.
     pub(in crate::group) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let found = self.protocols.iter().find(|one| Some(&*one.name) == protocol);
         found.map(|one| one.metadata.clone()).unwrap_or_default()
     }
 
-    /// Whether the end of its session takes it out of the group. One that waits for an answer is
-    /// not silent, except that a new one may be gone without anybody knowing.
+    /// Returns whether a session timeout removes the member. A member that is waiting for a
+    /// response is kept, unless it is new: a new member may have failed undetected.
     pub(in crate::group) const fn is_gone_at_session_end(&self) -> bool {
         self.is_new || (self.join.is_none() && self.sync.is_none())
     }

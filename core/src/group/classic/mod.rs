@@ -1,15 +1,16 @@
-//! Classic groups: members that join, are given an assignment by their leader, and heartbeat
+//! Classic groups: members join, receive an assignment from the group leader, and send heartbeats
 //! (`docs/protocol.md` §14.1, Kafka's `ClassicGroup` and the classic part of its
 //! `GroupMetadataManager`).
 //!
-//! # Rules
-//! * Who is a member, and the rebalance under way, is soft state, as in Kafka: a coordinator that
-//!   starts again knows what was persisted with the last assignment, and restarts the sessions.
-//! * An assignment is given out when its record is persisted, never before.
-//! * Every waiting Join and Sync is answered: with the generation, by whatever takes its member
-//!   out of the group, or by a second one of the same member (Apache Kafka drops the first).
-//! * Timers cost what is due. Each has one deadline at a time, kept where it belongs: a member's
-//!   session with the member, those of joining and syncing with the group.
+//! # Invariants
+//! * Membership and a rebalance in progress are soft state, as in Kafka. A restarted coordinator
+//!   knows only what was persisted with the last assignment, and restarts the session timers.
+//! * An assignment is returned to members only after its record is persisted.
+//! * Every pending JoinGroup and SyncGroup request gets a response: when its rebalance phase
+//!   completes, when its member is removed, or when the same member sends a second request (Apache
+//!   Kafka drops the first).
+//! * Timer processing only visits expired timers. Each timer has at most one deadline, stored with
+//!   its owner: the session deadline in the member, the join and sync deadlines in the group.
 
 mod describe;
 mod expiry;
@@ -51,11 +52,11 @@ use super::{
 use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
 
-/// How long a new member's Join may wait: it cannot heartbeat yet, so its session cannot tell
-/// that it is gone (Kafka's `classicGroupNewMemberJoinTimeoutMs`).
+/// How long the JoinGroup request of a new member may wait. The member cannot heartbeat yet, so the
+/// session timeout cannot detect its failure (Kafka's `classicGroupNewMemberJoinTimeoutMs`).
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
-/// What one call on a group may touch beside the group.
+/// The coordinator state that an operation on one classic group can access.
 #[derive(Debug)]
 pub(super) struct Turn<'a> {
     pub(super) now: Now,
@@ -84,12 +85,13 @@ impl Turn<'_> {
         self.effects.push_back(GroupEffect::Reply { to, reply });
     }
 
-    /// Has the group's record written; `purpose` goes on when it is persisted or has failed.
+    /// Queues the group's record for writing. `purpose` is completed when the append succeeds or
+    /// fails.
     fn write(&mut self, record: GroupMetadata, purpose: Purpose) {
         self.writes.push((record, purpose));
     }
 
-    /// Sets a timer to `ms` from now, or takes it away; `slot` holds its deadline.
+    /// Sets a timer to `ms` from now, or cancels it if `ms` is `None`. `slot` holds its deadline.
     fn set_timer(&mut self, slot: &mut Option<Timestamp>, key: TimerKey, ms: Option<i32>) {
         if let Some(at) = slot.take() {
             self.timers.cancel(at, self.group, key.clone());
@@ -103,10 +105,10 @@ impl Turn<'_> {
 }
 
 impl GroupCoordinator {
-    /// Where a request about a group's members goes.
+    /// Returns the partition of `__consumer_offsets` for a membership request.
     ///
     /// # Errors
-    /// The checks before any of the group's: its id, where its partition is, its deletion.
+    /// Fails if the group id is empty, the partition is not served, or the group is being deleted.
     pub(super) fn members_partition(&self, group: &str) -> Result<i32, GroupError> {
         if group.is_empty() {
             return Err(GroupError::InvalidGroupId);
@@ -118,7 +120,8 @@ impl GroupCoordinator {
         Ok(partition)
     }
 
-    /// Runs `work` on a group that exists, then writes what it wants written.
+    /// Runs `work` on a group, then appends the records that it queued. Returns `None` if the group
+    /// does not exist.
     pub(super) fn in_group<R>(
         &mut self,
         now: Now,

@@ -1,4 +1,5 @@
-//! From one generation to the next (`prepareRebalance`, `completeClassicGroupJoin`).
+//! The rebalance that leads from one generation to the next (`prepareRebalance`,
+//! `completeClassicGroupJoin`).
 
 use alloc::vec::Vec;
 
@@ -9,7 +10,8 @@ use super::{MemberId, TimerKey, Turn};
 use crate::group::{GroupError, GroupState, Purpose};
 
 impl Classic {
-    /// Something has changed that the next generation is to know of.
+    /// Reacts to a membership change: starts a rebalance, or tries to complete the join phase of
+    /// the current one.
     pub(super) fn rebalance_or_complete(&mut self, turn: &mut Turn<'_>) {
         if self.state == GroupState::PreparingRebalance {
             self.complete_if_all_joined(turn);
@@ -18,8 +20,8 @@ impl Classic {
         }
     }
 
-    /// Begins a rebalance: the members are to join again. An empty group's first members are
-    /// waited for.
+    /// Starts a rebalance, in which all members must rejoin. For an empty group, applies the
+    /// initial rebalance delay.
     pub(in crate::group) fn prepare(&mut self, turn: &mut Turn<'_>) {
         if self.state == GroupState::CompletingRebalance {
             self.fail_assignment(turn, GroupError::RebalanceInProgress);
@@ -39,7 +41,8 @@ impl Classic {
         }
     }
 
-    /// Ends the joining when everybody is there, except in a first rebalance, which has its time.
+    /// Completes the join phase if all members have joined. The initial rebalance always waits for
+    /// its delay.
     pub(super) fn complete_if_all_joined(&mut self, turn: &mut Turn<'_>) {
         let waits_for_members =
             self.state == GroupState::PreparingRebalance && !self.is_first_rebalance;
@@ -52,8 +55,8 @@ impl Classic {
         self.members.len() == self.joins_waiting && self.pending_joins.is_empty()
     }
 
-    /// The time for joining is over. A first rebalance goes on while members keep coming, for no
-    /// longer than the rebalance timeout.
+    /// Handles the join timer. The initial rebalance is extended while new members keep arriving,
+    /// up to the rebalance timeout.
     pub(super) fn join_time_over(&mut self, turn: &mut Turn<'_>) {
         self.join_at = None;
         match self.join_wait {
@@ -69,7 +72,8 @@ impl Classic {
         }
     }
 
-    /// Ends the joining: who has not come is out, unless it is static; the generation begins.
+    /// Completes the join phase: removes dynamic members that did not rejoin and starts the next
+    /// generation.
     pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
         self.set_join_timer(turn, None);
         let absent = self.members.iter().filter(|(_, one)| one.join.is_none());
@@ -79,7 +83,8 @@ impl Classic {
             self.remove(turn, &id, GroupError::UnknownMember);
         }
         if !self.elect_leader() && !self.members.is_empty() {
-            // Only static members are left and none has come: their sessions will tell.
+            // Only static members remain and none has rejoined. Wait until they rejoin or their
+            // sessions expire.
             crate::mark!(GroupNobodyRejoined);
             let timeout_ms = self.rebalance_timeout_ms();
             return self.set_join_timer(turn, Some((timeout_ms, JoinWait::Members)));
@@ -122,7 +127,8 @@ impl Classic {
         self.pending_syncs.insert(id.clone());
     }
 
-    /// The leader stays while it has come; else it is one of those that have.
+    /// Keeps the leader if it has rejoined, and otherwise elects a member that has. Returns false
+    /// if there is none.
     fn elect_leader(&mut self) -> bool {
         let Some(leader) = &self.leader else { return false };
         let has_come = |id: &MemberId| self.members.get(id).is_some_and(|one| one.join.is_some());
@@ -138,7 +144,7 @@ impl Classic {
         false
     }
 
-    /// There is no assignment: who waits for it is told why.
+    /// Clears the assignment and fails the pending SyncGroup requests with `error`.
     pub(super) fn fail_assignment(&mut self, turn: &mut Turn<'_>, error: GroupError) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
@@ -152,7 +158,7 @@ impl Classic {
         }
     }
 
-    /// A member gave a sign of life.
+    /// Restarts a member's session timer.
     pub(in crate::group) fn refresh_session(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
         if let Some(member) = self.members.get_mut(id) {
             let ms = Some(member.session_timeout_ms);

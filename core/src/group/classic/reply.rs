@@ -1,4 +1,4 @@
-//! What members are answered.
+//! Responses to JoinGroup, SyncGroup and LeaveGroup.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,29 +8,29 @@ use bytes::Bytes;
 use super::{LeavingMember, MemberId};
 use crate::group::GroupError;
 
-/// The answer to a Join.
+/// A JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JoinReply {
-    /// Whether it is a member.
+    /// Whether the join succeeded.
     pub result: Result<(), GroupError>,
-    /// The generation, -1 when refused.
+    /// The generation; -1 on error.
     pub generation: i32,
-    /// The kind of group.
+    /// The protocol type.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol that was voted for.
+    /// The selected protocol.
     pub protocol: Option<Arc<str>>,
-    /// Who computes the assignment, "" when refused.
+    /// The member id of the group leader; "" on error.
     pub leader: MemberId,
-    /// The leader is to keep the assignment there is.
+    /// Whether the leader must skip computing an assignment (KIP-814).
     pub skip_assignment: bool,
-    /// Who it is.
+    /// The member id.
     pub member: MemberId,
-    /// For the leader: everybody.
+    /// All members of the group. Only sent to the leader.
     pub members: Vec<JoinedMember>,
 }
 
 impl JoinReply {
-    /// An answer that says no.
+    /// Creates an error response.
     #[must_use]
     pub fn refused(member: MemberId, error: GroupError) -> Self {
         Self {
@@ -46,33 +46,33 @@ impl JoinReply {
     }
 }
 
-/// A member, as its leader is to know it.
+/// A member in the JoinGroup response for the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JoinedMember {
-    /// Its id.
+    /// The member id.
     pub id: MemberId,
-    /// Its instance id, if it is a static one.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// What it said for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
-/// What a Sync gives.
+/// A successful SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Synced {
-    /// The kind of group.
+    /// The protocol type.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol.
+    /// The selected protocol.
     pub protocol: Option<Arc<str>>,
-    /// The member's assignment, in the protocol's own bytes.
+    /// The member's assignment, in the encoding of the protocol.
     pub assignment: Bytes,
 }
 
-/// The answer to a Leave.
+/// A LeaveGroup response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaveReply {
-    /// Whether it was looked at.
+    /// The top-level result of the request.
     pub result: Result<(), GroupError>,
-    /// How it went for each, in the order of the request.
+    /// The result for each member, in request order.
     pub members: Vec<(LeavingMember, Result<(), GroupError>)>,
 }

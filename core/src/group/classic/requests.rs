@@ -1,4 +1,4 @@
-//! What members ask, whatever version they asked in.
+//! Requests of the classic group protocol, independent of the wire version.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -9,34 +9,34 @@ use bytes::Bytes;
 use super::{MemberId, Protocol};
 use crate::group::GroupId;
 
-/// To be a member of the next generation.
+/// A JoinGroup request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JoinGroup {
     /// The group.
     pub group: GroupId,
-    /// The member, "" for one that has no id yet.
+    /// The member id; "" for a member that has none yet.
     pub member: MemberId,
     /// The instance id of a static member (KIP-345).
     pub instance: Option<Arc<str>>,
-    /// The client's name for itself.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is connected from, as Kafka writes it.
+    /// The client address, in Kafka's format.
     pub client_host: Arc<str>,
-    /// How long it may be silent, in ms.
+    /// The session timeout, in ms.
     pub session_timeout_ms: i32,
-    /// How long it may take to join again, in ms.
+    /// The rebalance timeout, in ms.
     pub rebalance_timeout_ms: i32,
-    /// What kind of group it means.
+    /// The protocol type, such as `consumer`.
     pub protocol_type: Arc<str>,
-    /// What it supports, by preference.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
-    /// Whether it can be given an id and asked to come again with it (KIP-394, v4+).
+    /// Whether the client supports MEMBER_ID_REQUIRED (KIP-394, v4+).
     pub knows_member_id_required: bool,
-    /// Whether it can be told to keep the assignment (KIP-814, v9+).
+    /// Whether the client supports SkipAssignment (KIP-814, v9+).
     pub knows_skip_assignment: bool,
 }
 
-/// To be given the assignment; the leader brings it.
+/// A SyncGroup request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SyncGroup {
     /// The group.
@@ -45,33 +45,33 @@ pub struct SyncGroup {
     pub generation: i32,
     /// The member.
     pub member: MemberId,
-    /// Its instance id, if it is a static one.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// v5+: the kind of group it takes this for.
+    /// The protocol type that the member expects (v5+).
     pub protocol_type: Option<Arc<str>>,
-    /// v5+: the protocol it takes for the chosen one.
+    /// The protocol that the member expects (v5+).
     pub protocol: Option<Arc<str>>,
-    /// Of the leader: what each member is to have.
+    /// The assignment for each member. Only sent by the leader.
     pub assignments: BTreeMap<MemberId, Bytes>,
 }
 
-/// A sign of life.
+/// A Heartbeat request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
     /// The group.
     pub group: GroupId,
-    /// The generation the member takes itself for a member of.
+    /// The member's generation.
     pub generation: i32,
     /// The member.
     pub member: MemberId,
-    /// Its instance id, if it is a static one.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
 }
 
-/// Who is to leave.
+/// A member in a LeaveGroup request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeavingMember {
-    /// The member; "" when an administrator names the instance id only.
+    /// The member id; "" if an admin client specifies only the instance id.
     pub id: MemberId,
     /// The instance id of a static member.
     pub instance: Option<Arc<str>>,

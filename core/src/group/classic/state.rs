@@ -1,4 +1,4 @@
-//! A classic group: its members, and what is counted of them.
+//! The state of a classic group: its members and the counters derived from them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -15,27 +15,28 @@ use crate::group::{GroupError, GroupState};
 use crate::time::Timestamp;
 use crate::types::{TopicName, java_slot};
 
-/// What the time for joining is spent on.
+/// The purpose of the join timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) enum JoinWait {
-    /// The first members of an empty group come in
-    /// (`group.initial.rebalance.delay.ms`); `left_ms` is what may be added to the delay.
+    /// The initial rebalance delay of an empty group (`group.initial.rebalance.delay.ms`).
+    /// `left_ms` is the time by which the delay can still be extended.
     First { delay_ms: i32, left_ms: i32 },
-    /// All known members are to join again.
+    /// Waiting for all known members to rejoin.
     Members,
 }
 
-/// A classic group. One that only ever held offsets is Empty and has no protocol type: Kafka's
-/// simple group.
+/// A classic group. A group that has only ever held offsets is Empty and has no protocol type
+/// (Kafka's simple group).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Classic {
-    /// Never Dead: that is a deletion under way, which the coordinator knows of.
+    /// Never Dead: the coordinator tracks in-flight deletions separately.
     pub(in crate::group) state: GroupState,
-    /// It was Empty before it prepared its rebalance: members are given time to come.
+    /// Whether the group was Empty before this rebalance, so that the initial delay applies.
     pub(in crate::group) is_first_rebalance: bool,
-    /// When it came into its state, in ms of the wall clock; unknown of groups from old records.
+    /// Wall-clock time of the last state change, in ms. Unknown for groups loaded from old record
+    /// versions.
     pub(in crate::group) state_since_ms: Option<i64>,
-    /// Never goes back in the life of a group.
+    /// Increases with each rebalance for as long as the group exists.
     pub(in crate::group) generation: i32,
     pub(in crate::group) protocol_type: Option<Arc<str>>,
     pub(in crate::group) protocol: Option<Arc<str>>,
@@ -43,17 +44,17 @@ pub(in crate::group) struct Classic {
     pub(in crate::group) members: BTreeMap<MemberId, Member>,
     /// Static members by instance id.
     pub(in crate::group) statics: BTreeMap<Arc<str>, MemberId>,
-    /// Ids that were given out and not joined with yet, and when they lapse.
+    /// Pending members, which were given an id but have not joined with it, and their deadlines.
     pub(in crate::group) pending_joins: BTreeMap<MemberId, Option<Timestamp>>,
-    /// Members that have not asked for their assignment.
+    /// Members that have not sent SyncGroup in this generation.
     pub(in crate::group) pending_syncs: BTreeSet<MemberId>,
-    /// How many members support each protocol.
+    /// The number of members that support each protocol.
     pub(super) supported: BTreeMap<Arc<str>, usize>,
-    /// How many members have a Join waiting.
+    /// The number of members with a pending JoinGroup request.
     pub(in crate::group) joins_waiting: usize,
-    /// A member came while the first rebalance was delayed: it is delayed further.
+    /// Whether a member joined during the initial delay, which extends the delay.
     pub(in crate::group) new_member_added: bool,
-    /// Topics that a consumer group's members subscribe to; `None` when that is not known.
+    /// The topics that the consumers in the group subscribe to; `None` if unknown.
     pub(in crate::group) subscribed: Option<BTreeSet<TopicName>>,
     pub(in crate::group) join_at: Option<Timestamp>,
     pub(in crate::group) join_wait: JoinWait,
@@ -86,7 +87,7 @@ impl Default for Classic {
 }
 
 impl Classic {
-    /// Nobody is in it, nor on the way into it.
+    /// Returns whether the group is Empty and has no pending members.
     pub(in crate::group) fn is_idle(&self) -> bool {
         self.state == GroupState::Empty && self.pending_joins.is_empty()
     }
@@ -100,7 +101,7 @@ impl Classic {
         self.state_since_ms = Some(turn.now.wall_ms);
     }
 
-    /// Whether the group can take a member that supports these.
+    /// Returns whether a member with this protocol type and these protocols can join.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == GroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -114,7 +115,7 @@ impl Classic {
         self.supported.get(protocol).copied().unwrap_or(0)
     }
 
-    /// Is this member the one that the request says it is?
+    /// Validates the member id and instance id of a request.
     pub(in crate::group) fn check_member(
         &self,
         member: &str,
@@ -130,7 +131,7 @@ impl Classic {
         if self.members.contains_key(member) { Ok(()) } else { Err(GroupError::UnknownMember) }
     }
 
-    /// Takes a member in. Its Join may be waiting.
+    /// Adds a member, which may have a pending JoinGroup request.
     pub(super) fn insert(&mut self, id: MemberId, protocol_type: &Arc<str>, member: Member) {
         if let Some(instance) = &member.instance {
             self.statics.insert(instance.clone(), id.clone());
@@ -144,7 +145,7 @@ impl Classic {
         self.members.insert(id, member);
     }
 
-    /// Takes a member out; whoever waits in its name is told `error`.
+    /// Removes a member and fails its pending requests with `error`.
     pub(super) fn remove(&mut self, turn: &mut Turn<'_>, id: &MemberId, error: GroupError) {
         self.remove_pending_join(turn, id);
         self.pending_syncs.remove(id);
@@ -168,7 +169,7 @@ impl Classic {
         }
     }
 
-    /// Answers what waits in a member's name.
+    /// Fails a member's pending JoinGroup and SyncGroup requests with `error`.
     pub(super) fn refuse_waiting(
         &mut self,
         turn: &mut Turn<'_>,
@@ -178,7 +179,7 @@ impl Classic {
     ) {
         if let Some(to) = member.join.take() {
             self.joins_waiting -= 1;
-            // Who is no member any more has no id either, as Kafka says it.
+            // As in Kafka, the response to a removed member has an empty member id.
             if error == GroupError::UnknownMember {
                 turn.refuse_join(to, &MemberId::from(""), error);
             } else {
@@ -190,7 +191,7 @@ impl Classic {
         }
     }
 
-    /// Changes what a member supports.
+    /// Replaces the protocols that a member supports.
     pub(super) fn set_protocols(&mut self, id: &MemberId, protocols: Vec<Protocol>) {
         let Some(member) = self.members.get_mut(id) else { return };
         let before = core::mem::replace(&mut member.protocols, protocols.clone());
@@ -215,8 +216,8 @@ impl Classic {
         }
     }
 
-    /// The protocol that most members like best, of those that all support. A tie goes to the one
-    /// that comes first in a Java `HashMap`, as in Kafka.
+    /// Selects the protocol that most members prefer, among those that all support. As in Kafka,
+    /// ties are broken by the iteration order of a Java `HashMap`.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let all = self.members.len();
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
@@ -231,12 +232,13 @@ impl Classic {
         best.min_by_key(|(name, _)| java_slot(name)).map(|(name, _)| name.clone())
     }
 
-    /// The longest time that a member wants for joining again.
+    /// Returns the largest rebalance timeout of any member.
     pub(super) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
 
-    /// The answer to a member of this generation. Everybody is listed for the leader only.
+    /// Builds the JoinGroup response for a member of this generation. Only the leader gets the
+    /// member list.
     pub(super) fn joined(&self, id: &MemberId) -> JoinReply {
         let is_leader = self.is_leader(id);
         JoinReply {
@@ -260,7 +262,7 @@ impl Classic {
         members.collect()
     }
 
-    /// The group as it is persisted, with these assignments; one that has none gets nothing.
+    /// Builds the group's record, calling `assignment` for each member's assignment.
     pub(in crate::group) fn record(
         &self,
         assignment: impl Fn(&MemberId, &Member) -> Bytes,
@@ -285,12 +287,13 @@ impl Classic {
         }
     }
 
-    /// Whether it is one of consumers, whose subscriptions can be read.
+    /// Returns whether the protocol type is `consumer`, so that subscriptions can be decoded.
     pub(in crate::group) fn is_of_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Whether a member wants this topic. Of a group of consumers that cannot be read, yes.
+    /// Returns whether any member subscribes to the topic. Assumes so if the group consists of
+    /// consumers whose subscriptions cannot be decoded.
     pub(in crate::group) fn is_subscribed(&self, topic: &TopicName) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -298,7 +301,7 @@ impl Classic {
         }
     }
 
-    /// Reads the members' subscriptions anew.
+    /// Recomputes the subscribed topics from the members' metadata.
     pub(super) fn read_subscriptions(&mut self) {
         self.subscribed = self.subscriptions();
     }
@@ -319,7 +322,8 @@ impl Classic {
     }
 }
 
-/// The topics in a `ConsumerProtocolSubscription` of any version: they come first in all.
+/// Decodes the topics of a `ConsumerProtocolSubscription`. They are the first field in every
+/// version.
 fn subscribed_topics(metadata: &Bytes) -> Option<Vec<TopicName>> {
     let mut reader = Reader::new(metadata);
     let version = reader.i16().ok()?;

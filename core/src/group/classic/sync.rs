@@ -13,8 +13,8 @@ use crate::io::RequestId;
 use crate::time::Now;
 
 impl GroupCoordinator {
-    /// A member asks for its assignment. The answer comes as [`GroupReply::Sync`] when the
-    /// leader's assignment is persisted.
+    /// Handles a SyncGroup request. Responds with [`GroupReply::Sync`] once the leader's assignment
+    /// is persisted.
     pub fn sync(&mut self, now: Now, to: RequestId, sync: SyncGroup) {
         let group = sync.group.clone();
         let refused = match self.members_partition(&group) {
@@ -34,7 +34,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The leader's assignment is persisted, or is not.
+    /// Handles the result of appending the leader's assignment.
     pub(in crate::group) fn assigned(
         &mut self,
         now: Now,
@@ -49,7 +49,7 @@ impl GroupCoordinator {
     }
 }
 
-/// An assignment on its way into the log.
+/// An assignment whose record is in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Assignment {
     pub(in crate::group) generation: i32,
@@ -114,7 +114,7 @@ impl Classic {
         }
     }
 
-    /// Members that the leader did not mention get nothing.
+    /// Writes the leader's assignment. Members that it omits get an empty assignment.
     fn write_assignment(&mut self, turn: &mut Turn<'_>, given: BTreeMap<MemberId, Bytes>) {
         let of = |id: &MemberId| given.get(id).cloned().unwrap_or_default();
         let record = self.record(|id, _| of(id));

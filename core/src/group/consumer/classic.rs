@@ -1,5 +1,5 @@
-//! Members that speak the classic protocol in a consumer group: their generation is their epoch,
-//! their rebalance a join and a sync by themselves.
+//! Classic-protocol members of a consumer group. Their generation is their member epoch, and each
+//! of them rebalances independently with its own JoinGroup and SyncGroup.
 
 use alloc::boxed::Box;
 use alloc::string::ToString;
@@ -22,21 +22,22 @@ use crate::time::Now;
 use crate::types::TopicId;
 
 impl GroupCoordinator {
-    /// Whether requests of the classic protocol about this group are for a consumer group. One
-    /// without members makes way for a classic one when somebody joins.
+    /// Returns whether the group is a consumer group, for routing classic-protocol requests. A
+    /// JoinGroup replaces an empty consumer group with a classic group.
     pub(in crate::group) fn is_consumer_group(&self, partition: i32, id: &str) -> bool {
         let Some(Phase::Active(shard)) = self.shards.get(&partition) else { return false };
         shard.group(id).is_some_and(|found| found.consumer.is_some())
     }
 
-    /// A consumer group without members goes.
+    /// Deletes the consumer group if it has no members.
     pub(in crate::group) fn drop_empty_consumer_group(
         &mut self,
         now: Now,
         partition: i32,
         id: &GroupId,
     ) {
-        // It is there or it is not; nobody waits for it.
+        // The only error is that there is no such consumer group, and no request waits for the
+        // result.
         let _ = self.decide(now, partition, id, false, None, |plan| {
             if plan.group.members.is_empty() {
                 for key in plan.group.keys() {
@@ -58,7 +59,7 @@ impl GroupCoordinator {
         let done =
             self.decide(now, partition, group, false, Some(to), |plan| plan.join_classic(join));
         if let Err(error) = done {
-            // Kafka leaves the member's id out here.
+            // Kafka omits the member id here.
             let reply = Box::new(JoinReply::refused(Arc::from(""), error));
             self.reply(to, GroupReply::Join(reply));
         }
@@ -167,8 +168,8 @@ impl Plan<'_> {
         Ok(Some(GroupReply::Join(Box::new(reply))))
     }
 
-    /// Its protocols are those of consumers, and one of them is known to all members that speak
-    /// the classic protocol.
+    /// Checks that the protocol type is `consumer`, and that all classic-protocol members support
+    /// at least one of the joining member's protocols.
     fn check_protocols(&self, join: &JoinGroup) -> Result<(), GroupError> {
         let classic = || self.group.members.values().filter_map(|one| one.about.classic.as_ref());
         let by_all = |name: &Arc<str>| {
@@ -198,7 +199,7 @@ impl Plan<'_> {
         }
     }
 
-    /// A member that speaks the classic protocol.
+    /// Looks up a member that uses the classic protocol.
     fn classic_member(
         &self,
         member: &str,
@@ -240,8 +241,8 @@ impl Plan<'_> {
         Ok(Some(GroupReply::Sync(Ok(synced))))
     }
 
-    /// A member that is to join again has its rebalance timeout for it, from the first time on
-    /// that it is told.
+    /// Starts the join timer of a member that must rejoin. The rebalance timeout runs from the
+    /// first REBALANCE_IN_PROGRESS response.
     fn expect_join(&mut self, id: &MemberId, member: &Member) {
         self.alarm_if_off(Alarm::Join, id, member.about.rebalance_timeout_ms);
     }
@@ -256,8 +257,9 @@ impl Plan<'_> {
             return Err(GroupError::IllegalGeneration);
         }
         self.alarm(Alarm::Session, &id, Some(classic.session_timeout_ms));
-        // Kafka asks for the group's epoch: nobody else may come to have the target computed. One
-        // that cannot be computed yet is no reason to join.
+        // Kafka compares with the group epoch, because no other member may trigger the computation
+        // of the target assignment. The member need not rejoin while the target cannot be computed
+        // yet.
         let is_behind = holding.epoch < self.group.epoch
             && (holding.epoch < self.group.target_epoch || self.may_assign_now());
         let is_to_join = is_behind
@@ -300,7 +302,7 @@ impl Plan<'_> {
     }
 }
 
-/// What a member says of itself with a Join.
+/// Returns the member's metadata, updated from a JoinGroup request.
 fn joined(before: Option<&About>, join: &JoinGroup, subscription: &Subscription) -> About {
     let mut about = before.cloned().unwrap_or_default();
     about.instance = join.instance.clone().or(about.instance);
@@ -313,7 +315,7 @@ fn joined(before: Option<&About>, join: &JoinGroup, subscription: &Subscription)
     about.regex = Some(Arc::from(""));
     about.client_id.clone_from(&join.client_id);
     about.client_host.clone_from(&join.client_host);
-    // What is kept must not keep the whole frame.
+    // Copy the bytes so that the stored metadata does not keep the whole request buffer alive.
     let copied = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let protocols = join.protocols.iter().map(|one| crate::group::Protocol {
         name: one.name.clone(),

@@ -1,5 +1,5 @@
-//! Which commits and fetches of offsets a consumer group takes from whom
-//! (`ConsumerGroup.validateOffsetCommit`, `validateOffsetFetch`).
+//! Validates offset commits and fetches for a consumer group (`ConsumerGroup.validateOffsetCommit`,
+//! `validateOffsetFetch`).
 
 use super::member::Member;
 use super::state::Consumer;
@@ -9,8 +9,9 @@ use crate::group::{GroupError, OffsetCommit};
 const VERSION_MEMBER_EPOCH: i16 = 9;
 
 impl Consumer {
-    /// A member commits in its epoch, or in an older one for partitions that it has had since
-    /// before that. Without members, whoever names no epoch may.
+    /// Validates an offset commit. A member must use its current epoch, or an older epoch in which
+    /// it already owned all the committed partitions. An empty group accepts commits that carry no
+    /// epoch.
     pub(in crate::group) fn check_commit(
         &self,
         commit: &OffsetCommit,
@@ -19,7 +20,7 @@ impl Consumer {
         if commit.generation < 0 && self.members.is_empty() {
             return Ok(());
         }
-        // Old clients commit in a transaction without saying who they are (KAFKA-18060).
+        // Older clients send TxnOffsetCommit without a member id or generation (KAFKA-18060).
         let names_nobody = commit.member.is_empty() && commit.instance.is_none();
         if transactional && commit.generation == -1 && names_nobody {
             return Ok(());
@@ -45,7 +46,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Who names a member is to be in its epoch.
+    /// Validates an offset fetch. A request that identifies a member must carry its current epoch.
     pub(in crate::group) fn check_fetch(
         &self,
         member: Option<&str>,

@@ -1,5 +1,6 @@
-//! A classic group becomes a consumer group when a member joins with the new protocol, and goes
-//! back when only members of the old one are left (KIP-848, `group.consumer.migration.policy`).
+//! Online migration between the group protocols (KIP-848, `group.consumer.migration.policy`). A
+//! classic group is upgraded when a member joins with the consumer protocol, and a consumer group
+//! is downgraded when only classic-protocol members remain.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -17,8 +18,8 @@ use crate::group::{Entry, GroupCoordinator, GroupError, GroupId, GroupState, Mem
 use crate::time::Now;
 
 impl Plan<'_> {
-    /// Begins the decision with what a classic group leaves behind: nothing when it has no
-    /// members, else its members, who go on with what they have.
+    /// Starts the update by upgrading a classic group: writes its tombstone and converts its
+    /// members, if any. They keep their assignments.
     pub(super) fn upgrade(&mut self, classic: &Classic) -> Result<(), GroupError> {
         let key = GroupKey::Classic(self.id.clone());
         self.entries.push(Entry { key, value: None });
@@ -41,15 +42,17 @@ impl Plan<'_> {
         let idle = members.iter().any(|(_, member)| member.holding.assigned.is_empty());
         self.put_upgraded(classic.generation, members);
         if classic.state != GroupState::Stable || idle {
-            // The rebalance that was under way goes on: some have nothing yet, and whoever made
-            // it may come back with the same subscription, which asks for none. A group that was
-            // read from the log is stable even if its coordinator died in a rebalance.
+            // Continue the rebalance that was in progress. Some members have no partitions yet, and
+            // the member that triggered it may rejoin with the same subscription, which would not
+            // bump the epoch. A group loaded from the log is Stable even if its coordinator crashed
+            // during a rebalance.
             self.put_epoch(true);
         }
         Ok(())
     }
 
-    /// What cannot be read, or would lose what a custom assignor said, stays as it is.
+    /// Converts a classic member. Fails, which prevents the upgrade, if its subscription or
+    /// assignment cannot be decoded or if the user data of a custom assignor would be lost.
     fn upgraded(&self, classic: &Classic, old: &OldMember) -> Result<Member, GroupError> {
         let unreadable = |_| GroupError::GroupIdNotFound;
         let assigned = if old.assignment.is_empty() {
@@ -128,21 +131,22 @@ impl Plan<'_> {
             && left <= self.config.members_max
     }
 
-    /// Whether the group is to be a classic one without these members.
+    /// Returns whether the group should be downgraded once these members are removed.
     pub(super) fn may_downgrade_without(&self, leaving: &Leaving) -> bool {
         let mut left = self.group.members.iter().filter(|(id, _)| !leaving.contains(*id));
         let count = left.clone().count();
         count > 0 && left.all(|(_, member)| member.is_classic()) && self.may_downgrade(count)
     }
 
-    /// Whether the group is to be a classic one once this static member speaks the old protocol.
+    /// Returns whether the group should be downgraded once this static member switches to the
+    /// classic protocol.
     pub(super) fn may_downgrade_with(&self, replaced: &MemberId) -> bool {
         let members = &self.group.members;
         members.iter().all(|(id, member)| member.is_classic() != (id == replaced))
             && self.may_downgrade(members.len())
     }
 
-    /// Makes the group a classic one, without those who leave.
+    /// Converts the group to a classic group, without the leaving members.
     pub(super) fn downgrade(
         &mut self,
         leaving: &Leaving,
@@ -161,9 +165,10 @@ impl Plan<'_> {
         }
         let mut record = classic.record(|_, member| member.assignment.clone());
         if rebalance {
-            // A coordinator that reads this is to have them join again too: what they are assigned
-            // leaves out what the one that is gone had. Kafka forgets it, and those partitions are
-            // nobody's until somebody joins or leaves.
+            // Omit the leader so that a coordinator that loads this record also starts a rebalance:
+            // the assignments do not cover the partitions of the removed member. Kafka does not
+            // persist this, so there those partitions stay unassigned until a member joins or
+            // leaves.
             record.leader = None;
         }
         let ids: BTreeSet<MemberId> = self.group.members.keys().cloned().collect();
@@ -180,7 +185,7 @@ impl Plan<'_> {
     }
 }
 
-/// A member as the classic group has it; `None` for one that speaks the new protocol.
+/// Converts a member for the classic group. Returns `None` if it uses the consumer protocol.
 fn as_classic(member: &Member) -> Option<OldMember> {
     let classic = member.about.classic.as_ref()?;
     let about = &member.about;
@@ -200,7 +205,7 @@ fn as_classic(member: &Member) -> Option<OldMember> {
 }
 
 impl GroupCoordinator {
-    /// The sessions of a group that is a classic one now begin, and its next rebalance.
+    /// Starts the session timers of a downgraded group, and a rebalance if one is needed.
     pub(super) fn downgraded(
         &mut self,
         now: Now,

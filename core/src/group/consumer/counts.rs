@@ -1,4 +1,4 @@
-//! What is counted of a group's members, so that no heartbeat goes through all of them.
+//! Subscription counts of a group, so that a heartbeat need not iterate over all members.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use super::member::About;
 use crate::types::TopicName;
 
-/// How many members want what.
+/// The number of members per subscribed topic, regular expression and preferred assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Counts {
     topics: BTreeMap<TopicName, usize>,
@@ -27,7 +27,7 @@ impl Counts {
         about.assignor.iter().for_each(|assignor| remove(&mut self.assignors, assignor));
     }
 
-    /// Topics that a member subscribes to by name.
+    /// Returns the topics that at least one member subscribes to by name.
     pub(super) fn topics(&self) -> impl Iterator<Item = &TopicName> {
         self.topics.keys()
     }
@@ -36,7 +36,7 @@ impl Counts {
         self.topics.contains_key(topic)
     }
 
-    /// How many members subscribe by a regular expression.
+    /// Returns the number of members that subscribe with this regular expression.
     pub(super) fn of_regex(&self, regex: &str) -> usize {
         self.regexes.get(regex).copied().unwrap_or(0)
     }
@@ -49,7 +49,8 @@ impl Counts {
         self.regexes.len()
     }
 
-    /// The assignor that most members prefer; of a tie the last by name, which is the default.
+    /// Returns the assignor that most members prefer. A tie goes to the last by name, which is the
+    /// default assignor.
     pub(super) fn assignor(&self) -> Option<&str> {
         let most = self.assignors.values().copied().max()?;
         let mut best = self.assignors.iter().rev().filter(|(_, count)| **count == most);

@@ -1,4 +1,4 @@
-//! Making a decision: from what a group is to what is written of it.
+//! Runs an update of a consumer group and submits its records and timer changes.
 
 use alloc::vec::Vec;
 
@@ -8,9 +8,9 @@ use crate::io::RequestId;
 use crate::time::Now;
 
 impl GroupCoordinator {
-    /// Decides something about a consumer group. With `create`, one that is not there comes to be,
-    /// and a classic one becomes a consumer group if it may. The answer comes when what was
-    /// decided, and what it builds on, is persisted.
+    /// Runs `work` to update a consumer group. With `create`, a missing group is created and a
+    /// classic group is upgraded if allowed. The response is sent once this update and all earlier
+    /// ones are persisted.
     pub(super) fn decide(
         &mut self,
         now: Now,

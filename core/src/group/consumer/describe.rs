@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: what is persisted of a consumer group.
+//! ConsumerGroupDescribe, which returns the persisted state of a consumer group.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,45 +8,45 @@ use super::state::{Consumer, ConsumerState};
 use crate::group::{GroupCoordinator, GroupError, MemberId, Phase};
 use crate::types::{TopicId, TopicName};
 
-/// A consumer group as it is described.
+/// A group in a ConsumerGroupDescribe response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DescribedConsumerGroup {
-    /// Its state.
+    /// The group state.
     pub state: ConsumerState,
-    /// Its epoch.
+    /// The group epoch.
     pub epoch: i32,
-    /// The epoch of its target assignment.
+    /// The target assignment epoch.
     pub target_epoch: i32,
-    /// The assignor of its members' choice.
+    /// The selected server assignor.
     pub assignor: Arc<str>,
-    /// Its members.
+    /// The members.
     pub members: Vec<DescribedConsumer>,
 }
 
-/// A member as it is described. Partitions of topics that are gone are left out.
+/// A member in a ConsumerGroupDescribe response. Partitions of deleted topics are omitted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DescribedConsumer {
-    /// Its id.
+    /// The member id.
     pub id: MemberId,
-    /// Its instance id, if it is a static one.
+    /// The group instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// Where it is.
+    /// The rack id.
     pub rack: Option<Arc<str>>,
-    /// Its epoch.
+    /// The member epoch.
     pub epoch: i32,
-    /// The client's name for itself.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is connected from.
+    /// The client address.
     pub client_host: Arc<str>,
-    /// The topics it subscribes to by name.
+    /// The topics subscribed to by name.
     pub topics: Vec<TopicName>,
-    /// Its regular expression; "" for none.
+    /// The subscribed regular expression; "" for none.
     pub regex: Option<Arc<str>>,
-    /// What it has, and what it is to let go of.
+    /// The assigned partitions, including those pending revocation.
     pub assignment: Vec<(TopicId, TopicName, Vec<i32>)>,
-    /// What it is to have.
+    /// The target assignment.
     pub target: Vec<(TopicId, TopicName, Vec<i32>)>,
-    /// Whether it speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub is_classic: bool,
 }
 
@@ -54,7 +54,8 @@ impl GroupCoordinator {
     /// Describes a consumer group.
     ///
     /// # Errors
-    /// [`GroupError::GroupIdNotFound`], also when it is a classic one, and where its partition is.
+    /// Returns [`GroupError::GroupIdNotFound`] if the group does not exist or is a classic group.
+    /// Also fails if its partition is loading or is not served by this node.
     pub fn describe_consumer(&self, group: &str) -> Result<DescribedConsumerGroup, GroupError> {
         let found = self.persisted_consumer(group)?.ok_or(GroupError::GroupIdNotFound)?;
         let members = found.members.iter().map(|(id, member)| self.described(found, id, member));
@@ -67,7 +68,7 @@ impl GroupCoordinator {
         })
     }
 
-    /// Whether there is a consumer group of that id here.
+    /// Returns whether this node coordinates a consumer group with this id.
     #[must_use]
     pub fn has_consumer_group(&self, group: &str) -> bool {
         self.persisted_consumer(group).is_ok_and(|found| found.is_some())

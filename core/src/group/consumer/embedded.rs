@@ -1,6 +1,6 @@
-//! What consumers tell each other through the classic protocol, which a coordinator reads when it
-//! mixes both protocols: Kafka's `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`,
-//! versions 0 to 3.
+//! The consumer protocol embedded in JoinGroup and SyncGroup: Kafka's
+//! `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`, versions 0 to 3. The
+//! coordinator needs it for groups that mix both group protocols.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,16 +10,16 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::codec::{Reader, RecordFault, put_string};
 use crate::types::TopicName;
 
-/// Partitions by the names of their topics.
+/// Partitions by topic name.
 pub(in crate::group) type Named = Vec<(TopicName, Vec<i32>)>;
 
-/// What a member wants, and has.
+/// A member's subscription and owned partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Subscription {
     pub(super) topics: Vec<TopicName>,
-    /// From version 1 on.
+    /// Since version 1.
     pub(super) owned: Named,
-    /// From version 3 on.
+    /// Since version 3.
     pub(super) rack: Option<Arc<str>>,
 }
 
@@ -31,7 +31,7 @@ impl Subscription {
         nullable_blob(&mut reader)?;
         let owned = if version >= 1 { named(&mut reader)? } else { Vec::new() };
         if version >= 2 {
-            // The generation that the member owned them in.
+            // Skip the generation of the owned partitions.
             reader.i32()?;
         }
         let rack = if version >= 3 { reader.nullable_string()? } else { None };
@@ -39,11 +39,11 @@ impl Subscription {
     }
 }
 
-/// What a member is assigned.
+/// A member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Assignment {
     pub(super) partitions: Named,
-    /// What a custom assignor gave it beside them.
+    /// Whether a custom assignor attached user data.
     pub(super) has_user_data: bool,
 }
 
@@ -56,7 +56,7 @@ impl Assignment {
         Ok(Self { partitions, has_user_data })
     }
 
-    /// In the version in which the member wrote its subscription.
+    /// Encodes an assignment in the same version as the member's subscription.
     pub(super) fn encode(partitions: &Named, subscription: &[u8]) -> Bytes {
         let version = version(&mut Reader::new(subscription)).unwrap_or(0);
         let mut out = BytesMut::new();
@@ -75,13 +75,13 @@ impl Assignment {
     }
 }
 
-/// The partitions of an assignment; none when it cannot be read, as what other clients than consumers
-/// assign.
+/// Returns the partitions of an assignment, or none if it cannot be decoded, for example because
+/// the client is not a consumer.
 pub(in crate::group) fn assigned_partitions(assignment: &[u8]) -> Named {
     Assignment::decode(assignment).map(|found| found.partitions).unwrap_or_default()
 }
 
-/// Later versions only add to the end.
+/// Reads the version, capped at 3, since later versions only append fields.
 fn version(reader: &mut Reader<'_>) -> Result<i16, RecordFault> {
     match reader.i16()? {
         negative @ ..0 => Err(RecordFault::UnknownVersion(i32::from(negative))),
@@ -89,7 +89,7 @@ fn version(reader: &mut Reader<'_>) -> Result<i16, RecordFault> {
     }
 }
 
-/// One at a time: a claimed length reserves nothing.
+/// Reads an array without preallocating, because the length is untrusted.
 fn array<T>(
     reader: &mut Reader<'_>,
     item: impl Fn(&mut Reader<'_>) -> Result<T, RecordFault>,
@@ -119,7 +119,7 @@ fn nullable_blob<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a [u8]>, Record
 }
 
 fn put_length(out: &mut BytesMut, length: usize) {
-    out.put_i32(i32::try_from(length).expect("there are not that many topics or partitions"));
+    out.put_i32(i32::try_from(length).expect("topic and partition counts fit in an i32"));
 }
 
 #[cfg(test)]
@@ -128,7 +128,7 @@ mod tests {
 
     use super::*;
 
-    /// The topic "t" wanted, partition 5 of it owned.
+    /// Encodes a subscription to topic "t" that owns partition 5.
     fn subscription(version: i16, behind: &[u8]) -> Vec<u8> {
         let mut bytes = version.to_be_bytes().to_vec();
         bytes.extend([0, 0, 0, 1, 0, 1, b't', 0xff, 0xff, 0xff, 0xff]);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn every_version_of_a_subscription_is_read_as_far_as_it_is_known() {
+    fn known_subscription_fields_are_decoded_in_every_version() {
         let (topic, owned) = (TopicName::from("t"), vec![(TopicName::from("t"), vec![5])]);
         let generation = [0, 0, 0, 9];
         let with_rack = |rack: &[u8]| [&generation[..], rack].concat();
@@ -156,19 +156,19 @@ mod tests {
             let read = Subscription::decode(&subscription(version, &behind));
             assert_eq!(read, Ok(Subscription { topics: vec![topic.clone()], owned, rack }));
         }
-        assert!(Subscription::decode(&subscription(2, &[])).is_err(), "it ends too soon");
+        assert!(Subscription::decode(&subscription(2, &[])).is_err(), "truncated subscription");
         assert!(Subscription::decode(&[0xff, 0xff, 0, 0, 0, 0]).is_err());
     }
 
     #[test]
-    fn what_a_custom_assignor_adds_to_an_assignment_is_seen() {
+    fn assignment_user_data_is_detected() {
         let partitions = vec![(TopicName::from("t"), vec![1, 2])];
         let ours = Assignment::encode(&partitions, &subscription(1, &[]));
         let read = |bytes: &[u8]| Assignment::decode(bytes).map(|one| one.has_user_data);
         assert_eq!(Assignment::decode(&ours).map(|one| one.partitions), Ok(partitions));
         assert_eq!(read(&ours), Ok(false));
         let without = &ours[..ours.len() - 4];
-        assert_eq!(read(&[without, &[0, 0, 0, 0]].concat()), Ok(false), "no byte of it");
+        assert_eq!(read(&[without, &[0, 0, 0, 0]].concat()), Ok(false), "empty user data");
         assert_eq!(read(&[without, &[0, 0, 0, 1, 7]].concat()), Ok(true));
     }
 }

@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: the one request by which members join, say what they have, are given
-//! partitions, and leave (`consumerGroupHeartbeat`).
+//! ConsumerGroupHeartbeat, the single request with which members join, report their owned
+//! partitions, receive assignments and leave (`consumerGroupHeartbeat`).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -16,8 +16,8 @@ use crate::io::RequestId;
 use crate::time::Now;
 
 impl GroupCoordinator {
-    /// A member's heartbeat. The answer comes as [`GroupReply::ConsumerHeartbeat`] when what it
-    /// says is persisted.
+    /// Handles a ConsumerGroupHeartbeat request. Responds with [`GroupReply::ConsumerHeartbeat`]
+    /// once the state in the response is persisted.
     pub fn consumer_heartbeat(&mut self, now: Now, to: RequestId, beat: &ConsumerHeartbeat) {
         let done = beat.check(self.config.consumer.assignors).and_then(|()| {
             let partition = self.members_partition(&beat.group)?;
@@ -110,7 +110,7 @@ impl Plan<'_> {
         Ok(self.replace(&old, id))
     }
 
-    /// A static member comes back under another id, with what it had.
+    /// Moves a returning static member to a new member id, keeping its assignment.
     pub(super) fn replace(&mut self, old: &MemberId, new: &MemberId) -> Option<Member> {
         let mut member = self.group.members.get(old).map(|member| (**member).clone())?;
         member.holding.epoch = 0;
@@ -126,8 +126,8 @@ impl Plan<'_> {
         Some(member)
     }
 
-    /// Takes what a member says of itself, and grows the group's epoch when that asks for a new
-    /// assignment. Whether the member's own subscription has changed.
+    /// Stores a member's metadata, and bumps the group epoch if the change requires a new
+    /// assignment. Returns whether the member's subscription changed.
     pub(super) fn subscribe(
         &mut self,
         id: &MemberId,
@@ -157,7 +157,7 @@ impl Plan<'_> {
     }
 }
 
-/// What the member says of itself after this heartbeat.
+/// Returns the member's metadata, updated from a heartbeat.
 fn told(before: Option<&About>, beat: &ConsumerHeartbeat) -> About {
     let mut about = before.cloned().unwrap_or_default();
     let text = |old: &mut Option<Arc<str>>, new: &Option<Arc<str>>| {
@@ -181,8 +181,8 @@ fn told(before: Option<&About>, beat: &ConsumerHeartbeat) -> About {
     about
 }
 
-/// A member is in its epoch, or in the one before when the answer with the new one was lost: then
-/// it has nothing that it was not given.
+/// Validates the member epoch. The previous epoch is also accepted, since the response with the new
+/// one may have been lost, provided that the member owns only partitions that are assigned to it.
 fn check_epoch(holding: &Holding, beat: &ConsumerHeartbeat) -> Result<(), GroupError> {
     if beat.joins() || beat.epoch == holding.epoch {
         return Ok(());

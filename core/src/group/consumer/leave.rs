@@ -1,4 +1,4 @@
-//! Members go: by themselves, or because they are late.
+//! Removes members that leave or time out.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -11,7 +11,7 @@ use super::request::{ConsumerBeat, ConsumerHeartbeat};
 use crate::group::{GroupError, GroupReply, MemberId};
 
 impl Plan<'_> {
-    /// A heartbeat of epoch -1 or -2.
+    /// Handles a heartbeat with member epoch -1 or -2.
     pub(super) fn leave(&mut self, beat: &ConsumerHeartbeat) -> Decided {
         let id = match &beat.instance {
             None if self.group.members.contains_key(&beat.member) => beat.member.clone(),
@@ -32,7 +32,7 @@ impl Plan<'_> {
         Ok(Some(GroupReply::ConsumerHeartbeat(Box::new(Ok(reply)))))
     }
 
-    /// The static member of this instance, if it is `member`.
+    /// Returns the member id for a static instance id, and checks that it equals `member`.
     pub(super) fn static_member(
         &self,
         instance: &str,
@@ -42,7 +42,9 @@ impl Plan<'_> {
         if **known == *member { Ok(known.clone()) } else { Err(GroupError::FencedInstance) }
     }
 
-    /// It keeps its partitions until its session ends, in whatever epoch it comes back.
+    /// Handles the temporary leave of a static member. It keeps its partitions until its session
+    /// expires. Their assignment epochs are reset to 0, so that they are valid in whichever epoch
+    /// it returns.
     fn leave_to_return(&mut self, id: &MemberId) {
         let Some(member) = self.group.members.get(id) else { return };
         let mut holding = member.holding.clone();
@@ -54,8 +56,8 @@ impl Plan<'_> {
         self.put(ConsumerKey::Current(id.clone()), ConsumerRecord::Current(Arc::new(holding)));
     }
 
-    /// Takes members out. When only members that speak the classic protocol are left, the group
-    /// becomes a classic one, if it may.
+    /// Removes members. If only classic-protocol members remain, downgrades the group if the
+    /// migration policy allows it.
     pub(super) fn fence(&mut self, leaving: &Leaving) -> Result<(), GroupError> {
         if leaving.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! One member of a consumer group, as its two records keep it (`ConsumerGroupMemberMetadata`,
+//! A member of a consumer group, as stored in its two records (`ConsumerGroupMemberMetadata`,
 //! `ConsumerGroupCurrentMemberAssignment`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -8,27 +8,27 @@ use alloc::vec::Vec;
 use crate::group::Protocol;
 use crate::types::{TopicId, TopicName};
 
-/// Partitions by topic. A topic without partitions is not in it.
+/// Partitions by topic id. Topics without partitions are omitted.
 pub type Partitions = BTreeMap<TopicId, BTreeSet<i32>>;
 
-/// Partitions by topic, each with the epoch in which its member was given it.
+/// Partitions by topic id, each with the epoch in which it was assigned to the member.
 pub(in crate::group) type Epochs = BTreeMap<TopicId, BTreeMap<i32, i32>>;
 
 /// Epoch of a member that is not in the group.
 pub(super) const LEFT: i32 = -1;
-/// Epoch of a static member that has left and means to come back.
+/// Epoch of a static member that has left temporarily.
 pub(super) const LEFT_TO_RETURN: i32 = -2;
 
-/// Where a member is on its way to its target assignment.
+/// The reconciliation state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) enum MemberState {
-    /// It has what its epoch gives it.
+    /// The member has the full assignment of its epoch.
     Stable,
-    /// It is to say that it has let go of partitions.
+    /// The member must acknowledge the revocation of partitions.
     Unrevoked,
-    /// It waits for partitions that another member still holds.
+    /// The member is waiting for partitions that another member still owns.
     Unreleased,
-    /// A state of a later release.
+    /// A state written by a newer release.
     Unknown,
 }
 
@@ -52,15 +52,15 @@ impl MemberState {
     }
 }
 
-/// What a member that speaks the classic protocol said when it joined.
+/// The JoinGroup parameters of a classic-protocol member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct ClassicMember {
     pub(in crate::group) session_timeout_ms: i32,
-    /// By preference.
+    /// In order of preference.
     pub(in crate::group) protocols: Vec<Protocol>,
 }
 
-/// What a member says of itself.
+/// The metadata and subscription that a member reports.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct About {
     pub(in crate::group) instance: Option<Arc<str>>,
@@ -70,10 +70,10 @@ pub(in crate::group) struct About {
     pub(in crate::group) topics: BTreeSet<TopicName>,
     /// "" for none, as Kafka writes it.
     pub(in crate::group) regex: Option<Arc<str>>,
-    /// How long it may take to let go of partitions, in ms.
+    /// The time allowed for revoking partitions, in ms.
     pub(in crate::group) rebalance_timeout_ms: i32,
     pub(in crate::group) assignor: Option<Arc<str>>,
-    /// Set while it speaks the classic protocol.
+    /// Set while the member uses the classic protocol.
     pub(in crate::group) classic: Option<ClassicMember>,
 }
 
@@ -94,17 +94,17 @@ impl Default for About {
 }
 
 impl About {
-    /// The regular expression it subscribes by, if it does.
+    /// Returns the subscribed regular expression, if any.
     pub(in crate::group) fn regex(&self) -> Option<&Arc<str>> {
         self.regex.as_ref().filter(|regex| !regex.is_empty())
     }
 }
 
-/// What a member has, and is to let go of.
+/// A member's epoch, its assigned partitions and its partitions pending revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Holding {
     pub(in crate::group) epoch: i32,
-    /// The epoch before, which it goes on with when the answer with the new one was lost.
+    /// The previous epoch, which the member still uses if the response with the new one was lost.
     pub(in crate::group) previous_epoch: i32,
     pub(in crate::group) state: MemberState,
     pub(in crate::group) assigned: Epochs,
@@ -124,24 +124,24 @@ impl Default for Holding {
 }
 
 impl Holding {
-    /// Every partition that nobody else may have.
+    /// Returns the partitions that the member owns: assigned or pending revocation.
     pub(in crate::group) fn held(&self) -> impl Iterator<Item = (TopicId, i32)> {
         let both = self.assigned.iter().chain(&self.revoking);
         both.flat_map(|(topic, partitions)| partitions.keys().map(|partition| (*topic, *partition)))
     }
 
-    /// Since which epoch it has the partition, also when it is to let go of it.
+    /// Returns the assignment epoch of a partition that is assigned or pending revocation.
     pub(in crate::group) fn since(&self, topic: TopicId, partition: i32) -> Option<i32> {
         let of = |all: &Epochs| all.get(&topic).and_then(|one| one.get(&partition)).copied();
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
-    /// Whether it has arrived at this epoch.
+    /// Returns whether the member is Stable in this epoch.
     pub(in crate::group) fn is_reconciled_to(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
-    /// Whether these are all assigned to it. What is not said is not.
+    /// Returns whether all of `owned` is assigned to the member. Returns false for `None`.
     pub(super) fn covers(&self, owned: Option<&[(TopicId, Vec<i32>)]>) -> bool {
         owned.is_some_and(|owned| {
             owned.iter().all(|(topic, partitions)| {
@@ -152,7 +152,7 @@ impl Holding {
     }
 }
 
-/// A member.
+/// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Member {
     pub(in crate::group) about: About,
@@ -165,12 +165,12 @@ impl Member {
     }
 }
 
-/// The partitions alone.
+/// Returns the partitions without their assignment epochs.
 pub(super) fn without_epochs(epochs: &Epochs) -> Partitions {
     epochs.iter().map(|(topic, one)| (*topic, one.keys().copied().collect())).collect()
 }
 
-/// All partitions given in one epoch.
+/// Returns the partitions, each with assignment epoch `epoch`.
 pub(super) fn with_epoch(partitions: &Partitions, epoch: i32) -> Epochs {
     let topic = |(topic, one): (&TopicId, &BTreeSet<i32>)| {
         (*topic, one.iter().map(|partition| (*partition, epoch)).collect())

@@ -1,15 +1,18 @@
-//! Consumer groups: the coordinator assigns, and every member moves to its assignment at its own
-//! pace (KIP-848, Kafka's `ConsumerGroup` and that part of its `GroupMetadataManager`).
+//! Consumer groups: the coordinator computes the assignment, and each member reconciles to it
+//! independently (KIP-848, Kafka's `ConsumerGroup` and the corresponding part of its
+//! `GroupMetadataManager`).
 //!
-//! # Rules
-//! * Every decision is a list of records. They are replayed at once, and what was decided is told
-//!   when they are persisted; a decision that could not be written is taken back, with everything
-//!   that was built on it. Who only looks (describe, list) sees what is persisted.
-//! * A partition goes to a member when nobody else holds it: its former owner has said that it
-//!   let go, or is out of the group.
-//! * A group's epoch grows with whatever asks for a new assignment; the target assignment follows
-//!   it, and each member's epoch follows the target's.
-//! * Regular expressions take time linear in the topics' names; a client's pattern is bounded.
+//! # Invariants
+//! * Every update is a list of records. They are replayed immediately, and the response is sent
+//!   once they are persisted. An update that fails to persist is rolled back, together with all
+//!   later updates that depend on it. Read-only requests (describe, list) see only persisted state.
+//! * A partition is assigned to a member only when no other member owns it: the previous owner has
+//!   acknowledged the revocation or has been removed from the group.
+//! * The group epoch is bumped by every change that requires a new assignment. The target
+//!   assignment epoch follows the group epoch, and each member epoch follows the target assignment
+//!   epoch.
+//! * Regular expression matching takes time linear in the length of the topic names, and the size
+//!   of a client's pattern is bounded.
 
 mod assign;
 mod classic;

@@ -1,4 +1,4 @@
-//! From decided to persisted, or back.
+//! Persists updates of a consumer group, and rolls them back if the append fails.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -20,14 +20,14 @@ use crate::io::RequestId;
 use crate::time::Now;
 
 impl Group {
-    /// Whether nothing of it is persisted yet.
+    /// Returns whether the group exists only through updates that are not persisted yet.
     pub(in crate::group) fn is_unborn(&self) -> bool {
         let was = self.unpersisted.as_ref();
         let was_nothing = was.is_some_and(|was| was.consumer.is_none() && was.classic.is_none());
         was_nothing && self.committed.is_empty() && self.open.is_empty()
     }
 
-    /// The consumer group as far as it is persisted.
+    /// Returns the persisted state of the consumer group.
     pub(in crate::group) fn persisted_consumer(&self) -> Option<&Arc<Consumer>> {
         match &self.unpersisted {
             Some(unpersisted) => unpersisted.consumer.as_ref(),
@@ -37,7 +37,7 @@ impl Group {
 }
 
 impl GroupCoordinator {
-    /// Takes a decision into memory and has it written.
+    /// Applies an update in memory and appends its records.
     pub(super) fn commit_decision(
         &mut self,
         now: Now,
@@ -81,7 +81,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Remembers what a classic group was, should becoming a consumer group fail.
+    /// Takes the classic group out of service for an upgrade, and saves its state in case the
+    /// upgrade fails.
     pub(super) fn retire_classic(&mut self, now: Now, partition: i32, id: &GroupId) {
         let Some(found) = group_in(&mut self.shards, partition, id) else { return };
         if found.classic == Classic::default() {
@@ -97,7 +98,7 @@ impl GroupCoordinator {
         base.classic.get_or_insert_with(|| Box::new(classic));
     }
 
-    /// Answers when everything that is being written for the group is written.
+    /// Sends the response once all in-flight updates of the group are persisted.
     fn answer_after(
         &mut self,
         partition: i32,
@@ -117,7 +118,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A decision is persisted, or could not be written.
+    /// Handles the result of appending an update.
     pub(in crate::group) fn decision_written(
         &mut self,
         now: Now,
@@ -142,8 +143,7 @@ impl GroupCoordinator {
         shard.drop_unused(id);
     }
 
-    /// What could not be written has not happened. What was built on it fails as well; what it was
-    /// built on may still be persisted.
+    /// Rolls back a failed update. Later updates fail as well; earlier ones may still be persisted.
     fn take_back(&mut self, now: Now, partition: i32, id: &GroupId, failed: AppendId) {
         let Some(found) = group_in(&mut self.shards, partition, id) else { return };
         let Some(mut base) = found.unpersisted.take() else { return };
@@ -165,7 +165,7 @@ impl GroupCoordinator {
             found.unpersisted = Some(base);
         }
         if let Some(classic) = restored {
-            // Whoever waits in the group that it was not to be is told.
+            // Fail the requests that are pending in the classic group being rolled back.
             self.in_group(now, partition, id, Classic::retire);
             let Some(found) = group_in(&mut self.shards, partition, id) else { return };
             found.classic = *classic;
@@ -177,7 +177,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The sessions of members that have none begin.
+    /// Starts the session and rebalance timers that should be running and are not.
     pub(in crate::group) fn restart_sessions(&mut self, now: Now, partition: i32, id: &GroupId) {
         let Some(Phase::Active(shard)) = self.shards.get(&partition) else { return };
         let Some(found) = shard.group(id) else { return };
@@ -216,7 +216,7 @@ impl Unpersisted {
                         **classic = Classic::default();
                     }
                 }
-                // From here on the classic group stands for itself.
+                // The downgrade is persisted, so there is no earlier classic group to restore.
                 (GroupKey::Classic(_), Some(_)) => self.classic = None,
                 _ => {}
             }

@@ -1,4 +1,5 @@
-//! A decision in the making: records, replayed as they are thought of, and what follows from them.
+//! Builds an update of a consumer group: its records, each replayed as it is added, and its side
+//! effects.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -17,36 +18,36 @@ use crate::group::{
 use crate::ids::IdSource;
 use crate::time::Now;
 
-/// A decision in the making.
+/// An update of a consumer group that is being built.
 pub(super) struct Plan<'a> {
     pub(super) now: Now,
     pub(super) id: &'a GroupId,
     pub(super) topics: &'a Topics,
     pub(super) config: &'a GroupConfig,
-    /// What holds for this group.
+    /// The effective configuration of this group.
     pub(super) consumer: ConsumerConfig,
     pub(super) ids: &'a mut IdSource,
-    /// The group with what was decided so far.
+    /// The group with the records so far applied.
     pub(super) group: Arc<Consumer>,
-    /// Version of the topics when the group last looked at them.
+    /// The topic metadata version that the group last processed.
     pub(super) seen_topics: u64,
-    /// The patterns of the group are to be matched again.
+    /// Whether the group's regular expressions must be resolved again.
     pub(super) match_topics: bool,
-    /// What the group is from now on, when it is no consumer group any more.
+    /// The resulting classic group, if this update is a downgrade.
     pub(super) becomes: Option<Downgrade>,
-    /// Timers to set, in ms from now, or to take away.
+    /// Timers to set or cancel.
     pub(super) alarms: Vec<(Alarm, MemberId, Setting)>,
     pub(super) entries: Vec<Entry>,
 }
 
-/// A classic group that was a consumer group.
+/// The classic group that results from a downgrade.
 pub(super) struct Downgrade {
     pub(super) classic: Classic,
-    /// Its members are to join again.
+    /// Whether its members must rejoin.
     pub(super) rebalance: bool,
 }
 
-/// What [`super::decide`] came to.
+/// A finished update, ready to be applied and appended.
 pub(super) struct Decision {
     pub(super) group: Arc<Consumer>,
     pub(super) seen_topics: u64,
@@ -54,13 +55,13 @@ pub(super) struct Decision {
     pub(super) entries: Vec<Entry>,
 }
 
-/// What a decision is answered with; `None` when nobody asked.
+/// The response for an update; `None` if no request is waiting.
 pub(super) type Decided = Result<Option<GroupReply>, GroupError>;
 
-/// Who goes.
+/// The ids of the members to remove.
 pub(super) type Leaving = BTreeSet<MemberId>;
 
-/// What is done with a deadline; times in ms from now.
+/// A change to a timer. Times are in ms from now.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Setting {
     Off,
@@ -94,7 +95,8 @@ impl Plan<'_> {
         self.alarms.push((alarm, member.clone(), Setting::InUnlessSet(ms)));
     }
 
-    /// Epoch and hash of the subscribed topics.
+    /// Bumps the group epoch if `bump` is set or the hash of the subscribed topics changed. Also
+    /// deletes the legacy partition metadata record, if there is one.
     pub(super) fn put_epoch(&mut self, bump: bool) {
         let hash = self.topics.hash(&self.group.subscribed());
         self.seen_topics = self.topics.version;

@@ -1,5 +1,5 @@
-//! One step of a member towards its target assignment: it lets go first, then is given what
-//! nobody else holds (Kafka's `CurrentAssignmentBuilder`).
+//! One reconciliation step of a member towards its target assignment. The member first revokes
+//! partitions, then receives those that no other member owns (Kafka's `CurrentAssignmentBuilder`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -8,22 +8,22 @@ use super::member::{Epochs, Holding, MemberState, Partitions};
 use crate::group::GroupError;
 use crate::types::TopicId;
 
-/// Partitions that a member says it has; `None` when it does not say.
+/// The partitions that a member reports as owned; `None` if the request omits them.
 pub(super) type Owned<'a> = Option<&'a [(TopicId, Vec<i32>)]>;
 
-/// What a step depends on.
+/// The inputs of a reconciliation step.
 pub(super) struct Step<'a> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a Partitions,
     pub(super) subscribed: &'a BTreeSet<TopicId>,
     pub(super) subscription_changed: bool,
     pub(super) owned: Owned<'a>,
-    /// Whether another member holds the partition.
+    /// Returns whether another member owns the partition.
     pub(super) is_held: &'a dyn Fn(TopicId, i32) -> bool,
 }
 
 impl Step<'_> {
-    /// What the member has after the step.
+    /// Returns the member's assignment after the step.
     pub(super) fn next(&self, member: &Holding) -> Result<Holding, GroupError> {
         match member.state {
             MemberState::Stable if member.epoch != self.target_epoch => {
@@ -36,7 +36,8 @@ impl Step<'_> {
             MemberState::Unrevoked | MemberState::Unreleased => {
                 Ok(self.towards_target(member, member.epoch))
             }
-            // Of a later release: whoever has nothing can begin anew.
+            // A state written by a newer release. The member can start over if it owns no
+            // partitions.
             MemberState::Unknown => match self.owned {
                 Some([]) => Ok(self.towards_target(member, self.target_epoch)),
                 _ => Err(GroupError::FencedMemberEpoch),
@@ -44,7 +45,7 @@ impl Step<'_> {
         }
     }
 
-    /// Whether the member has not said that it has let go of all of these.
+    /// Returns whether the member may still own any of the revoked partitions.
     fn still_owns(&self, revoked: &Epochs) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, partitions)| {
@@ -53,7 +54,8 @@ impl Step<'_> {
         })
     }
 
-    /// Topics that it no longer subscribes to are taken from it at once.
+    /// Revokes the partitions of unsubscribed topics immediately, without changing the member
+    /// epoch.
     fn within_epoch(&self, member: &Holding) -> Holding {
         let unsubscribed = |topic: &TopicId| !self.subscribed.contains(topic);
         if !self.subscription_changed || !member.assigned.keys().any(unsubscribed) {
@@ -132,7 +134,7 @@ mod tests {
         all.iter().map(|(topic, one)| (*topic, one.iter().copied().collect())).collect()
     }
 
-    /// These partitions, since epoch 5.
+    /// Returns these partitions with assignment epoch 5.
     fn since_5(all: &[(TopicId, &[i32])]) -> Epochs {
         let since = |one: &&[i32]| one.iter().map(|at| (*at, 5)).collect();
         all.iter().map(|(topic, one)| (*topic, since(one))).collect()
@@ -142,7 +144,8 @@ mod tests {
         Holding { epoch, previous_epoch: 5, assigned: since_5(assigned), ..Holding::default() }
     }
 
-    /// A step of epoch 7 towards partition 0 of both topics, which nobody else has.
+    /// Runs a step with target epoch 7. The target is partition 0 of both topics, and no other
+    /// member owns them.
     fn step(
         member: &Holding,
         subscribed: &[TopicId],
@@ -163,16 +166,20 @@ mod tests {
     }
 
     #[test]
-    fn a_member_in_the_targets_epoch_has_what_that_gave_it() {
+    fn stable_member_in_target_epoch_is_unchanged() {
         let member = stable(7, &[(A, &[0])]);
         assert_eq!(step(&member, &[A, B], false, None), Ok(member.clone()));
-        assert_eq!(step(&member, &[A, B], true, None), Ok(member), "it gave nothing up");
+        assert_eq!(step(&member, &[A, B], true, None), Ok(member), "no topic was unsubscribed");
     }
 
     #[test]
-    fn a_topic_that_a_member_gives_up_is_taken_from_it_at_once_and_once_only() {
+    fn unsubscribed_topic_is_revoked_immediately() {
         let member = stable(7, &[(A, &[0]), (B, &[0])]);
-        assert_eq!(step(&member, &[A], false, None), Ok(member.clone()), "it said nothing new");
+        assert_eq!(
+            step(&member, &[A], false, None),
+            Ok(member.clone()),
+            "the subscription did not change"
+        );
         let has_it_still = step(&member, &[A], true, None).unwrap();
         assert_eq!(has_it_still.state, MemberState::Unrevoked);
         assert_eq!(has_it_still.assigned, since_5(&[(A, &[0])]));
@@ -185,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_in_a_state_of_a_later_release_begins_anew_with_nothing_or_is_fenced() {
+    fn member_in_unknown_state_starts_over_or_is_fenced() {
         let member = Holding { state: MemberState::Unknown, ..stable(6, &[]) };
         let anew = step(&member, &[A, B], false, Some(&[])).unwrap();
         assert_eq!((anew.state, anew.epoch), (MemberState::Stable, 7));

@@ -1,8 +1,9 @@
-//! What `__consumer_offsets` keeps of consumer groups: Kafka's records of types 3 to 8 and 16,
-//! version 0 of each, byte for byte.
+//! The consumer group records of `__consumer_offsets`, byte-compatible with version 0 of Kafka's
+//! record types 3 to 8 and 16.
 //!
-//! Persisted: never renumber. Of `ConsumerGroupPartitionMetadata` (type 4), which Kafka has not
-//! written since 4.1, only that there is one is known, so that it can be taken away.
+//! These formats are persisted: never renumber. Kafka has not written
+//! `ConsumerGroupPartitionMetadata` (type 4) since 4.1. Only its presence is tracked, so that it
+//! can be deleted.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -18,12 +19,12 @@ use crate::codec::{
 use crate::group::{MemberId, Protocol};
 use crate::types::{TopicId, TopicName};
 
-/// What a record of a consumer group is about.
+/// The key of a consumer group record, without the group id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConsumerKey {
     /// The group's epoch (type 3).
     Group,
-    /// Its topics, as Kafka kept them before 4.1 (type 4).
+    /// The partition metadata that Kafka wrote before 4.1 (type 4).
     Topics,
     /// A member's subscription (type 5).
     Member(MemberId),
@@ -59,12 +60,12 @@ impl ConsumerKey {
         }
     }
 
-    /// Whether keys of this type are about consumer groups.
+    /// Returns whether this key type belongs to consumer groups.
     pub(in crate::group) const fn is_kind(kind: i16) -> bool {
         matches!(kind, 3..=8 | 16)
     }
 
-    /// Reads what follows the group's id in a key of this type, which is one of ours.
+    /// Reads the key fields that follow the group id. `kind` must be a consumer group key type.
     pub(in crate::group) fn read(kind: i16, reader: &mut Reader<'_>) -> Result<Self, RecordFault> {
         let constructor = match kind {
             3 => return Ok(Self::Group),
@@ -84,13 +85,13 @@ impl ConsumerKey {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Resolved {
     pub(in crate::group) topics: BTreeSet<TopicName>,
-    /// Version of the topics it was matched with; of this life of the coordinator only.
+    /// The topic metadata version at resolution. Only meaningful within one run of the coordinator.
     pub(in crate::group) version: i64,
-    /// When, in ms of the wall clock.
+    /// Wall-clock time of the resolution, in ms.
     pub(in crate::group) at_ms: i64,
 }
 
-/// A record's value.
+/// The value of a consumer group record.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) enum ConsumerRecord {
     Group { epoch: i32, topics_hash: i64 },
@@ -103,7 +104,7 @@ pub(in crate::group) enum ConsumerRecord {
 }
 
 impl ConsumerRecord {
-    /// Bytes of what clients sent that is in the record.
+    /// Returns the size of the client-supplied topic names and protocols in the record.
     pub(in crate::group) fn payload_bytes(&self) -> usize {
         let Self::Member(about) = self else { return 0 };
         let topics = about.topics.iter().map(|name| name.as_str().len() + 4);
@@ -120,7 +121,7 @@ impl ConsumerRecord {
                 out.put_i32(*epoch);
                 put_tagged_i64(&mut out, *topics_hash);
             }
-            // Never written; an empty list is what it would be.
+            // Never written to the log. Encoded as an empty list.
             Self::Topics => out.put_slice(&[1, 0]),
             Self::Member(about) => put_about(&mut out, about),
             Self::TargetEpoch { epoch, at_ms } => {
@@ -147,7 +148,7 @@ impl ConsumerRecord {
         out.freeze()
     }
 
-    /// Reads the value of a record with this key.
+    /// Decodes the value of a record with this key.
     pub(in crate::group) fn decode(key: &ConsumerKey, bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let version = reader.i16()?;
@@ -183,7 +184,7 @@ impl ConsumerRecord {
     }
 }
 
-/// The only tagged field there is, left out when it is 0.
+/// Writes a tagged-field section with `value` as tag 0, or an empty section if `value` is 0.
 fn put_tagged_i64(out: &mut BytesMut, value: i64) {
     if value == 0 {
         return put_uvarint(out, 0);
@@ -242,11 +243,12 @@ fn put_about(out: &mut BytesMut, about: &About) {
     put_compact_nullable_string(out, about.assignor.as_deref());
     let mut field = BytesMut::new();
     let Some(classic) = &about.classic else {
-        // Without the field Apache Kafka takes the member for one of the classic protocol.
+        // Write an explicit null. Without the field, Apache Kafka treats the member as a
+        // classic-protocol member.
         field.put_i8(0);
         return put_tagged(out, &field);
     };
-    // A nullable struct that is there.
+    // Presence marker of a nullable struct.
     field.put_i8(1);
     field.put_i32(classic.session_timeout_ms);
     put_compact_length(&mut field, classic.protocols.len());
@@ -261,7 +263,7 @@ fn put_about(out: &mut BytesMut, about: &About) {
 
 fn put_tagged(out: &mut BytesMut, field: &[u8]) {
     out.put_slice(&[1, 0]);
-    put_uvarint(out, u32::try_from(field.len()).expect("the coordinator writes no such record"));
+    put_uvarint(out, u32::try_from(field.len()).expect("tagged fields are smaller than 4 GiB"));
     out.put_slice(field);
 }
 
@@ -279,7 +281,7 @@ fn about(reader: &mut Reader<'_>) -> Result<About, RecordFault> {
         classic: None,
     };
     reader.tagged(|tag, mut field| {
-        // A nullable struct begins with 1, and is 0 when it is null.
+        // A nullable struct starts with 1 if present and 0 if null.
         if tag == 0 && field.i8()? > 0 {
             about.classic = Some(ClassicMember {
                 session_timeout_ms: field.i32()?,
@@ -327,7 +329,8 @@ fn holding(reader: &mut Reader<'_>) -> Result<Holding, RecordFault> {
     })
 }
 
-/// Partitions whose epochs are not told (records of before 4.4) were given in `default`.
+/// Reads partitions with their assignment epochs. Records from before Kafka 4.4 have none and get
+/// `default`.
 fn epochs(reader: &mut Reader<'_>, default: i32) -> Result<Epochs, RecordFault> {
     let topics = reader.compact_array(|reader| {
         let topic = TopicId(reader.uuid()?);
@@ -336,7 +339,7 @@ fn epochs(reader: &mut Reader<'_>, default: i32) -> Result<Epochs, RecordFault> 
         reader.tagged(|tag, mut field| {
             if tag == 0 {
                 let mut epochs = field;
-                // Null is one byte, 0.
+                // A null array is a single 0 byte.
                 told = if epochs.uvarint()? == 0 { None } else { Some(numbers(&mut field)?) };
             }
             Ok(())
@@ -367,22 +370,22 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_either_protocol_is_read_and_written_as_kafkas() {
+    fn member_encoding_matches_kafka_for_both_protocols() {
         let key = ConsumerKey::Member(Arc::from("m"));
         for (hex, is_classic) in [(OF_A_CONSUMER, false), (OF_A_CLASSIC_MEMBER, true)] {
             let golden = bytes(hex);
-            let record = ConsumerRecord::decode(&key, &golden).expect("a record");
+            let record = ConsumerRecord::decode(&key, &golden).expect("the record decodes");
             assert_eq!(record.encode()[..], golden[..]);
-            let ConsumerRecord::Member(about) = record else { panic!("of another kind") };
+            let ConsumerRecord::Member(about) = record else { panic!("expected a member record") };
             assert_eq!(about.classic.is_some(), is_classic);
         }
     }
 
     #[test]
-    fn a_member_without_the_field_is_one_that_an_earlier_release_wrote() {
+    fn member_without_classic_metadata_field_uses_consumer_protocol() {
         let key = ConsumerKey::Member(Arc::from("m"));
         let old = bytes("000001010263032f6802027401000000050000");
-        let record = ConsumerRecord::decode(&key, &old).expect("a record");
+        let record = ConsumerRecord::decode(&key, &old).expect("the record decodes");
         assert!(matches!(record, ConsumerRecord::Member(about) if about.classic.is_none()));
     }
 }

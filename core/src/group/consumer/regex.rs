@@ -1,7 +1,7 @@
-//! Subscriptions by regular expression (KIP-848, RE2's syntax).
+//! Regular expression subscriptions (KIP-848, RE2 syntax).
 //!
-//! A group's patterns are matched against all topics when one is new, when topics were created,
-//! and every `group.consumer.regex.refresh.interval.ms`; never more often than every 10 s.
+//! A group's patterns are matched against all topics when a pattern is added, when topics are
+//! created, and every `group.consumer.regex.refresh.interval.ms`, but at most once every 10 s.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -12,21 +12,22 @@ use crate::group::{GroupCoordinator, GroupError, GroupId};
 use crate::pattern::whole_match;
 use crate::time::Now;
 
-/// Least time between two matchings of a group's patterns, in ms.
+/// Minimum time between two resolutions of a group's patterns, in ms.
 const REFRESH_MIN_MS: i64 = 10_000;
 
-/// What a change of a member's pattern comes to.
+/// The effect of a change to a member's pattern.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RegexChange {
     None,
-    /// Its topics are not known yet.
+    /// The pattern changed and its topics are not resolved yet.
     Unresolved,
-    /// Its topics are known.
+    /// The pattern changed and its topics are already resolved.
     Resolved,
 }
 
 impl Plan<'_> {
-    /// A member's pattern was `old` and is `new`; its record has been put.
+    /// Handles a member's pattern changing from `old` to `new`. Its member record must already be
+    /// applied.
     pub(super) fn regex_changed(
         &mut self,
         old: Option<&Arc<str>>,
@@ -62,7 +63,7 @@ impl Plan<'_> {
         }
         let Some(last) = self.group.regexes.values().next() else { return true };
         let age_ms = self.now.wall_ms.saturating_sub(last.at_ms);
-        // A clock that went back is no reason to wait.
+        // Do not wait if the clock went backwards.
         if (0..=REFRESH_MIN_MS).contains(&age_ms) {
             return false;
         }
@@ -75,7 +76,7 @@ impl Plan<'_> {
     fn match_all(&mut self) {
         let mut bump = false;
         for pattern in self.group.patterns() {
-            // One that is none matches nothing: it came from a record.
+            // An invalid pattern can only come from a loaded record, and matches nothing.
             let matcher = whole_match(&pattern).ok();
             let names = self.topics.all_names();
             let topics: BTreeSet<_> = names
@@ -94,9 +95,9 @@ impl Plan<'_> {
 }
 
 impl GroupCoordinator {
-    /// Matches a group's patterns: a decision of its own, behind the one that asked for it.
+    /// Resolves a group's patterns in a separate update, after the update that requested it.
     pub(super) fn match_topics(&mut self, now: Now, partition: i32, id: &GroupId) {
-        // The group is there, and nobody waits for it.
+        // The group exists, and no request waits for the result.
         let _ = self.decide(now, partition, id, false, None, |plan| {
             plan.match_all();
             Ok(None)

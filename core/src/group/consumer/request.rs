@@ -1,4 +1,4 @@
-//! What members ask, what they are answered, and which requests are none.
+//! The ConsumerGroupHeartbeat request and response, and request validation.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -9,47 +9,47 @@ use crate::config::Assignors;
 use crate::group::{GroupError, GroupId, MemberId};
 use crate::types::{TopicId, TopicName};
 
-/// ConsumerGroupHeartbeat. What is `None` has not changed.
+/// A ConsumerGroupHeartbeat request. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerHeartbeat {
-    /// The request's version: from 1 on members bring their own id.
+    /// The request version. From version 1, members generate their own id.
     pub version: i16,
     /// The group.
     pub group: GroupId,
-    /// The member; "" only in version 0, of one that has no id yet.
+    /// The member id. Can be "" only in version 0, for a member that has no id yet.
     pub member: MemberId,
-    /// The member's epoch; 0 to join, -1 to leave, -2 for a static member that will be back.
+    /// The member epoch: 0 to join, -1 to leave, -2 for a static member that leaves temporarily.
     pub epoch: i32,
     /// The instance id of a static member.
     pub instance: Option<Arc<str>>,
-    /// Where it is.
+    /// The rack id.
     pub rack: Option<Arc<str>>,
-    /// How long it may take to let go of partitions, in ms; -1 for unchanged.
+    /// The time allowed for revoking partitions, in ms; -1 if unchanged.
     pub rebalance_timeout_ms: i32,
-    /// The topics it wants.
+    /// The topics subscribed to by name.
     pub topics: Option<Vec<TopicName>>,
-    /// A regular expression for those it wants, too; "" for none.
+    /// The subscribed regular expression; "" for none.
     pub regex: Option<Arc<str>>,
-    /// The assignor it prefers.
+    /// The preferred server assignor.
     pub assignor: Option<Arc<str>>,
-    /// The partitions it has.
+    /// The partitions that the member owns.
     pub owned: Option<Vec<(TopicId, Vec<i32>)>>,
-    /// The client's name for itself.
+    /// The client id.
     pub client_id: Arc<str>,
-    /// Where it is connected from, as Kafka writes it.
+    /// The client address, in Kafka's format.
     pub client_host: Arc<str>,
 }
 
-/// The answer to a [`ConsumerHeartbeat`].
+/// The response to a [`ConsumerHeartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerBeat {
-    /// Who it is.
+    /// The member id.
     pub member: MemberId,
-    /// Its epoch.
+    /// The member epoch.
     pub epoch: i32,
-    /// How often it is to say that it is there, in ms.
+    /// The heartbeat interval, in ms.
     pub interval_ms: i32,
-    /// What it may use, when that has changed.
+    /// The member's assignment. Set if it changed, or in response to a join or a full request.
     pub assignment: Option<Partitions>,
 }
 
@@ -58,14 +58,14 @@ impl ConsumerHeartbeat {
         self.epoch == 0
     }
 
-    /// Whether everything is said anew: then everything is answered.
+    /// Returns whether this is a full request, which gets a full response.
     pub(super) const fn is_full(&self) -> bool {
         self.rebalance_timeout_ms != -1
             && (self.topics.is_some() || self.regex.is_some())
             && self.owned.is_some()
     }
 
-    /// What can be said of the request alone, and of the assignors there are.
+    /// Validates the request against the configured assignors, without using group state.
     pub(super) fn check(&self, assignors: Assignors) -> Result<(), GroupError> {
         let is_blank = |text: &str| text.trim().is_empty();
         let needs_id = self.version >= 1 || self.epoch > 0 || self.epoch == LEFT;
@@ -84,7 +84,7 @@ impl ConsumerHeartbeat {
             LEFT_TO_RETURN => self.instance.is_none(),
             epoch => epoch < LEFT_TO_RETURN,
         };
-        // Keys of records: what is longer could not be kept.
+        // These strings are part of record keys, which limits their length.
         let keys = [Some(&self.group), Some(&self.member), self.regex.as_ref()];
         let is_long = |key: &&Arc<str>| key.len() > STRING_BYTES_MAX;
         if is_wrong || keys.into_iter().flatten().any(|key| is_long(&key)) {

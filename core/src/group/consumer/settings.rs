@@ -1,20 +1,21 @@
-//! What a consumer group reads of the settings: the broker's, and what the group has of its own.
+//! Consumer group configuration: the broker defaults and the per-group overrides.
 
 use crate::config::{Assignors, MigrationPolicy};
 
-/// What a consumer group reads of the broker's settings.
+/// The broker configuration for consumer groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerConfig {
     /// `group.consumer.session.timeout.ms`, in ms.
     pub session_timeout_ms: i32,
     /// `group.consumer.heartbeat.interval.ms`, in ms.
     pub heartbeat_interval_ms: i32,
-    /// `group.consumer.max.size`: most members of a group.
+    /// `group.consumer.max.size`: the maximum number of members in a group.
     pub members_max: usize,
-    /// `group.consumer.assignment.interval.ms`: least time between two assignments of a group.
+    /// `group.consumer.assignment.interval.ms`: the minimum time between two target assignments of
+    /// a group.
     pub assignment_interval_ms: i32,
-    /// `group.consumer.regex.refresh.interval.ms`: how long the topics of a regular expression
-    /// count when no topic is created, in ms.
+    /// `group.consumer.regex.refresh.interval.ms`: how long a resolved regular expression stays
+    /// valid if no topic is created, in ms.
     pub regex_refresh_interval_ms: i32,
     /// `group.consumer.migration.policy`.
     pub migration: MigrationPolicy,
@@ -37,7 +38,7 @@ impl Default for ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// The same for a group that has these of its own.
+    /// Returns this configuration with a group's overrides applied.
     #[must_use]
     pub fn with(mut self, own: &OwnSettings) -> Self {
         let OwnSettings { session_timeout_ms, heartbeat_interval_ms, assignment_interval_ms } =
@@ -49,7 +50,7 @@ impl ConsumerConfig {
     }
 }
 
-/// What a group has of its own (`GroupConfig`); `None` where the broker's holds.
+/// Per-group configuration overrides (Kafka's `GroupConfig`). `None` means the broker default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct OwnSettings {
     /// `consumer.session.timeout.ms`, in ms.

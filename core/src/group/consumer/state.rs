@@ -1,7 +1,7 @@
-//! A consumer group as its records say.
+//! The state of a consumer group, built from its records.
 //!
-//! There is one way in, [`Consumer::replay`], for what is decided now and for what is loaded, so
-//! memory equals a replay of the log.
+//! The state changes only through [`Consumer::replay`], both for new updates and while loading, so
+//! it equals a replay of the log.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -18,18 +18,18 @@ use crate::types::{TopicId, TopicName};
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConsumerState {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// Its target assignment is behind its epoch.
+    /// The target assignment epoch is behind the group epoch.
     Assigning,
-    /// Members are on their way to the target assignment.
+    /// Members are converging on the target assignment.
     Reconciling,
-    /// All members have what they are to have.
+    /// All members have reached the target assignment.
     Stable,
 }
 
 impl ConsumerState {
-    /// The state's name on the wire.
+    /// Returns the name of the state in the wire protocol.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -44,22 +44,23 @@ impl ConsumerState {
 /// A consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Consumer {
-    /// Grows with everything that asks for a new assignment.
+    /// The group epoch, bumped by every change that requires a new assignment.
     pub(in crate::group) epoch: i32,
     pub(in crate::group) topics_hash: i64,
     pub(in crate::group) members: BTreeMap<MemberId, Arc<Member>>,
     /// The group epoch that the target assignment was computed for.
     pub(in crate::group) target_epoch: i32,
-    /// When it was computed, in ms of the wall clock; 0 for never.
+    /// Wall-clock time at which the target assignment was computed, in ms; 0 if never.
     pub(in crate::group) target_at_ms: i64,
     pub(in crate::group) targets: BTreeMap<MemberId, Arc<Partitions>>,
     pub(in crate::group) regexes: BTreeMap<Arc<str>, Arc<Resolved>>,
-    /// There is a record of Kafka before 4.1, to be taken away.
+    /// Whether the log has a partition metadata record from Kafka before 4.1, which must be
+    /// deleted.
     pub(in crate::group) has_topics_record: bool,
     counts: Counts,
     /// Static members by instance id.
     statics: BTreeMap<Arc<str>, MemberId>,
-    /// Who has a partition, or is to let go of it.
+    /// The owner of each partition that is assigned or pending revocation.
     owners: BTreeMap<(TopicId, i32), MemberId>,
 }
 
@@ -82,7 +83,8 @@ impl Default for Consumer {
 }
 
 impl Consumer {
-    /// Takes a record. The tombstone of the group itself takes the whole group: the caller's.
+    /// Applies a record. The caller must handle the group's own tombstone, which deletes the whole
+    /// group.
     pub(in crate::group) fn replay(&mut self, key: &ConsumerKey, value: Option<&ConsumerRecord>) {
         match (key, value) {
             (_, Some(ConsumerRecord::Group { epoch, topics_hash })) => {
@@ -153,7 +155,7 @@ impl Consumer {
         self.members.remove(id);
     }
 
-    /// What points to a member points to it no more.
+    /// Removes a member from the subscription counts and from the instance id and owner indexes.
     fn disown(&mut self, id: &MemberId) {
         let Some(member) = self.members.get(id) else { return };
         self.counts.remove(&member.about);
@@ -193,12 +195,12 @@ impl Consumer {
         self.targets.get(id).map(|target| (**target).clone()).unwrap_or_default()
     }
 
-    /// How many members subscribe by a regular expression.
+    /// Returns the number of members that subscribe with this regular expression.
     pub(super) fn subscribers(&self, regex: &str) -> usize {
         self.counts.of_regex(regex)
     }
 
-    /// The members' regular expressions.
+    /// Returns the members' regular expressions.
     pub(super) fn patterns(&self) -> BTreeSet<Arc<str>> {
         self.counts.regexes()
     }
@@ -218,7 +220,7 @@ impl Consumer {
         topics.ids(&self.topics_of(member))
     }
 
-    /// Every topic that a member subscribes to.
+    /// Returns all topics that any member subscribes to.
     pub(in crate::group) fn subscribed(&self) -> BTreeSet<TopicName> {
         let by_regex = self.regexes.values().flat_map(|resolved| &resolved.topics);
         self.counts.topics().chain(by_regex).cloned().collect()
@@ -229,12 +231,13 @@ impl Consumer {
             || self.regexes.values().any(|resolved| resolved.topics.contains(topic))
     }
 
-    /// The assignor of its members' choice, or else the first of those there are.
+    /// Returns the assignor that most members prefer, or else the first configured one.
     pub(super) fn assignor(&self, assignors: Assignors) -> &str {
         self.counts.assignor().unwrap_or(assignors.names()[0])
     }
 
-    /// The keys of all records there are, in an order in which they can be taken away.
+    /// Returns the keys of all the group's records, in the order in which to write their
+    /// tombstones.
     pub(in crate::group) fn keys(&self) -> Vec<ConsumerKey> {
         let ids = || self.members.keys().cloned();
         let mut keys: Vec<ConsumerKey> = ids().map(ConsumerKey::Current).collect();

@@ -1,4 +1,4 @@
-//! The target assignment of a group, and a member's step towards it.
+//! Computes a group's target assignment and reconciles members towards it.
 
 use alloc::sync::Arc;
 
@@ -10,8 +10,8 @@ use super::record::{ConsumerKey, ConsumerRecord};
 use crate::group::{GroupError, MemberId};
 
 impl Plan<'_> {
-    /// Computes the target assignment when the group's epoch is ahead of it, though not more often
-    /// than `group.consumer.assignment.interval.ms` says.
+    /// Computes the target assignment if the group epoch is ahead of it, at most once per
+    /// `group.consumer.assignment.interval.ms`.
     pub(super) fn assign(&mut self) {
         if self.group.target_epoch >= self.group.epoch || !self.may_assign_now() {
             return;
@@ -36,12 +36,12 @@ impl Plan<'_> {
         self.put(ConsumerKey::TargetEpoch, ConsumerRecord::TargetEpoch { epoch, at_ms });
     }
 
-    /// Whether the last assignment was computed long enough ago for another one.
+    /// Returns whether the assignment interval has elapsed since the last target assignment.
     pub(super) fn may_assign_now(&self) -> bool {
         let last_ms = self.group.target_at_ms;
         let interval_ms = i64::from(self.consumer.assignment_interval_ms);
         let age_ms = self.now.wall_ms.saturating_sub(last_ms);
-        // A clock that went back is no reason to wait.
+        // Do not wait if the clock went backwards.
         let may = last_ms == 0 || !(0..interval_ms).contains(&age_ms);
         if !may {
             crate::mark!(ConsumerAssignmentPutOff);
@@ -49,7 +49,7 @@ impl Plan<'_> {
         may
     }
 
-    /// Takes a member one step towards its target.
+    /// Moves a member one step towards its target assignment.
     pub(super) fn reconcile(
         &mut self,
         id: &MemberId,

@@ -1,4 +1,4 @@
-//! Time is over for a member of a consumer group.
+//! Timeouts of consumer group members.
 
 use super::member::MemberState;
 use super::plan::{Alarm, Leaving, Plan, Setting};
@@ -7,7 +7,7 @@ use crate::group::{GroupCoordinator, GroupId, MemberId, group_in};
 use crate::time::Now;
 
 impl Plan<'_> {
-    /// Nothing is waited for of a member any more.
+    /// Cancels all timers of a member.
     pub(super) fn silence(&mut self, member: &MemberId) {
         for alarm in Alarm::ALL {
             self.alarm(alarm, member, None);
@@ -16,7 +16,7 @@ impl Plan<'_> {
 }
 
 impl GroupCoordinator {
-    /// Sets a deadline, or takes it away.
+    /// Sets or cancels a member's timer.
     pub(super) fn set_alarm(
         &mut self,
         now: Now,
@@ -42,7 +42,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// All deadlines of a group go.
+    /// Cancels all member timers of a group.
     pub(in crate::group) fn drop_alarms(&mut self, partition: i32, id: &GroupId) {
         let Some(found) = group_in(&mut self.shards, partition, id) else { return };
         for ((alarm, member), at) in core::mem::take(&mut found.alarms) {
@@ -50,7 +50,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A deadline has passed: the member is out of the group.
+    /// Handles an expired timer by removing the member from the group.
     pub(in crate::group) fn alarm_over(
         &mut self,
         now: Now,
@@ -62,7 +62,8 @@ impl GroupCoordinator {
         if let Some(found) = group_in(&mut self.shards, partition, id) {
             found.alarms.remove(&(alarm, member.clone()));
         }
-        // Nobody waits for it, and a group or a member that is gone needs nothing.
+        // No request waits for the result, and there is nothing to do if the group or member no
+        // longer exists.
         let _ = self.decide(now, partition, id, false, None, |plan| {
             let known = plan.group.members.get(member);
             let is_late = known.is_some_and(|known| {

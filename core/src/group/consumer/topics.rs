@@ -1,8 +1,7 @@
-//! The topics there are, as far as consumer groups are concerned.
+//! The topic metadata that consumer groups need.
 //!
-//! # Rules
-//! * The image is told of every change, and never asks. A group looks at its topics again when
-//!   the image has changed since it last did.
+//! Every change is pushed into this image. A group rechecks its subscribed topics when the image
+//! version is newer than the one it last processed.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -15,10 +14,10 @@ use crate::types::{TopicId, TopicName};
 pub(in crate::group) struct Topics {
     by_name: BTreeMap<TopicName, (TopicId, i32)>,
     names: BTreeMap<TopicId, TopicName>,
-    /// Grows with every change, also from one life of a node to the next: ahead of the offset in
-    /// the metadata log.
+    /// Increases with every change, also across restarts, because it stays ahead of the metadata
+    /// log offset.
     pub(in crate::group) version: u64,
-    /// The version that last brought a new topic.
+    /// The version at which a topic was last created.
     pub(in crate::group) created_version: u64,
 }
 
@@ -27,7 +26,7 @@ impl Topics {
         Self { by_name: BTreeMap::new(), names: BTreeMap::new(), version: 1, created_version: 1 }
     }
 
-    /// A topic is there, or has this many partitions now.
+    /// Adds a topic or updates its partition count.
     pub(in crate::group) fn put(
         &mut self,
         name: &TopicName,
@@ -58,7 +57,7 @@ impl Topics {
         self.names.get(&id)
     }
 
-    /// How many partitions a topic has; none when it is not there.
+    /// Returns the partition count of a topic, or 0 if it does not exist.
     pub(in crate::group) fn partitions(&self, id: TopicId) -> i32 {
         let known = self.names.get(&id).and_then(|name| self.by_name.get(name));
         known.map_or(0, |(_, partitions)| *partitions)
@@ -72,7 +71,7 @@ impl Topics {
         self.by_name.keys()
     }
 
-    /// Partitions named as the classic protocol does; topics that are gone are left out.
+    /// Converts topic ids to names, as the classic protocol requires. Deleted topics are omitted.
     pub(super) fn named(&self, partitions: &Partitions) -> Vec<(TopicName, Vec<i32>)> {
         let named = partitions
             .iter()
@@ -80,8 +79,9 @@ impl Topics {
         named.collect()
     }
 
-    /// What tells whether anything about these topics has changed; 0 when none of them is there.
-    /// Verdict's own function (FNV-1a): Kafka, which has another, rebalances once after reading it.
+    /// Returns a hash of the names, ids and partition counts of these topics, or 0 if none of them
+    /// exists. Verdict uses FNV-1a. Kafka uses a different hash, so it rebalances once after
+    /// loading this value.
     pub(super) fn hash(&self, names: &BTreeSet<TopicName>) -> i64 {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         let mut any = false;

@@ -1,4 +1,4 @@
-//! What a group was before the decisions that are being written.
+//! The state of a group before its in-flight updates.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -8,19 +8,19 @@ use super::state::Consumer;
 use crate::group::AppendId;
 use crate::group::classic::Classic;
 
-/// What a group goes back to when a decision cannot be written.
+/// The state that a group rolls back to if an update fails to persist.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct Unpersisted {
-    /// How many decisions are being written.
+    /// The number of in-flight updates.
     pub(super) in_flight: usize,
-    /// The last of them.
+    /// The append of the latest in-flight update.
     pub(super) last: AppendId,
     pub(super) consumer: Option<Arc<Consumer>>,
-    /// The classic group, when a decision has changed what the group is.
+    /// The previous classic group, if an update changed the group type.
     pub(super) classic: Option<Box<Classic>>,
 }
 
-/// Applies a record to a consumer group that may not be there.
+/// Applies a record to an optional consumer group, creating or deleting the group as needed.
 pub(in crate::group) fn apply(
     group: &mut Option<Arc<Consumer>>,
     key: &ConsumerKey,

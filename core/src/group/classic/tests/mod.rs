@@ -1,4 +1,4 @@
-//! Classic groups: a coordinator, its clock, its log, and whoever asks it.
+//! Test harness for classic groups: a coordinator with a virtual clock, a log and request helpers.
 
 mod offsets;
 mod properties;
@@ -22,7 +22,7 @@ use crate::types::Offset;
 const SESSION_MS: i32 = 10_000;
 const REBALANCE_MS: i32 = 30_000;
 
-/// What a member joins with, in tests.
+/// The identity and protocols that a test member joins with.
 #[derive(Clone, Debug)]
 struct As {
     member: MemberId,
@@ -31,7 +31,7 @@ struct As {
     new_client: bool,
 }
 
-/// A dynamic member of a client that knows everything.
+/// Returns a dynamic member whose client supports the latest request versions.
 fn member(id: &str) -> As {
     As {
         member: Arc::from(id),
@@ -45,23 +45,23 @@ fn static_member(id: &str, instance: &'static str) -> As {
     As { instance: Some(instance), ..member(id) }
 }
 
-/// A record of the offsets log; without a value a tombstone.
+/// A record of the offsets log. No value means a tombstone.
 type KeyValue = (Bytes, Option<Bytes>);
 
 #[derive(Clone, Debug)]
 struct World {
     groups: GroupCoordinator,
     now: Now,
-    /// What is persisted.
+    /// The persisted records.
     log: Vec<KeyValue>,
-    /// What is not persisted yet.
+    /// The in-flight appends.
     waiting: Vec<(AppendId, Vec<KeyValue>)>,
     answers: BTreeMap<RequestId, GroupReply>,
     asked: u64,
     persists: bool,
-    /// Of those that join.
+    /// The protocol type for JoinGroup requests.
     protocol_type: &'static str,
-    /// What they join, and the client's name for itself.
+    /// The group id and client id for JoinGroup requests.
     group: GroupId,
     client_id: Arc<str>,
 }
@@ -92,7 +92,7 @@ impl World {
         }
     }
 
-    /// A coordinator that reads what the last one persisted.
+    /// Simulates a crash: returns a new coordinator loaded from the persisted log.
     fn crash(self) -> Self {
         let mut next = Self::with(|config| {
             *config = self.groups.config;
@@ -118,7 +118,7 @@ impl World {
                     GroupEffect::Append { id, records, .. } => self.waiting.push((id, records)),
                     GroupEffect::Reply { to, reply } => {
                         let before = self.answers.insert(to, reply);
-                        assert_eq!(before, None, "a request is answered once");
+                        assert_eq!(before, None, "a request must get only one response");
                     }
                 }
             }
@@ -129,7 +129,7 @@ impl World {
         }
     }
 
-    /// The oldest append is persisted.
+    /// Persists the oldest in-flight append.
     fn persist(&mut self) {
         let (id, records) = self.waiting.remove(0);
         let base = self.log.len() as Offset;
@@ -137,7 +137,7 @@ impl World {
         self.groups.appended(self.now, id, Ok(base));
     }
 
-    /// The oldest append fails.
+    /// Fails the oldest in-flight append.
     fn fail(&mut self) {
         let (id, _) = self.waiting.remove(0);
         self.groups.appended(self.now, id, Err(ErrorCode::KafkaStorageError));
@@ -232,21 +232,21 @@ impl World {
     fn joined(&mut self, to: RequestId) -> JoinReply {
         match self.answers.remove(&to) {
             Some(GroupReply::Join(reply)) => *reply,
-            other => panic!("the answer to a Join was expected, not {other:?}"),
+            other => panic!("expected a JoinGroup response, got {other:?}"),
         }
     }
 
     fn synced(&mut self, to: RequestId) -> Result<Bytes, GroupError> {
         match self.answers.remove(&to) {
             Some(GroupReply::Sync(result)) => result.map(|synced| synced.assignment),
-            other => panic!("the answer to a Sync was expected, not {other:?}"),
+            other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     }
 
     fn left(&mut self, to: RequestId) -> Result<(), GroupError> {
         match self.answers.remove(&to) {
             Some(GroupReply::Leave(reply)) => reply.result.and(reply.members[0].1),
-            other => panic!("the answer to a Leave was expected, not {other:?}"),
+            other => panic!("expected a LeaveGroup response, got {other:?}"),
         }
     }
 
@@ -258,7 +258,8 @@ impl World {
         self.groups.state("g")
     }
 
-    /// A new member as far as its Join waits: given an id, and come again with it.
+    /// Joins a new member, retrying with the assigned id after MEMBER_ID_REQUIRED. Returns the
+    /// member and its pending JoinGroup request.
     fn enter(&mut self, who: &As) -> (As, RequestId) {
         let to = self.join(who);
         if who.instance.is_some() || !who.new_client {
@@ -271,7 +272,8 @@ impl World {
         (who, to)
     }
 
-    /// A Stable group of two in generation 1: its leader and the other.
+    /// Creates a Stable group with two members in generation 1. Returns the leader and the
+    /// follower.
     fn two(&mut self) -> (As, As) {
         let (a, join_a) = self.enter(&member(""));
         let (b, join_b) = self.enter(&member(""));

@@ -1,4 +1,4 @@
-//! Who may commit offsets to a group with members, delete them, and when they go.
+//! Tests for offset commit, deletion and expiry in a group with members.
 
 use super::*;
 use crate::group::classic::Classic;
@@ -38,12 +38,12 @@ pub(super) fn code(world: &mut World, to: RequestId) -> ErrorCode {
         Some(GroupReply::Commit(parts)) => {
             parts[0].1.as_ref().err().map_or(ErrorCode::None, ErrorCode::from)
         }
-        other => panic!("the answer to a commit was expected, not {other:?}"),
+        other => panic!("expected a commit response, got {other:?}"),
     }
 }
 
 #[test]
-fn who_may_commit_to_a_group_with_members_p21() {
+fn commit_validation_for_group_with_members_p21() {
     use ErrorCode::{
         FencedInstanceId as Fenced, IllegalGeneration as Illegal, None as Ok,
         UnknownMemberId as Unknown,
@@ -54,7 +54,7 @@ fn who_may_commit_to_a_group_with_members_p21() {
     let who = world.joined(to).member;
     let sync = world.sync(&static_member(&who, "i"), 1, &[]);
     world.synced(sync).unwrap();
-    // member, instance, generation, in a transaction, otherwise
+    // member id, instance id, generation, transactional result, non-transactional result
     let table = [
         (&*who, Some("i"), 1, Ok, Ok),
         (&*who, None, 1, Ok, Ok),
@@ -84,7 +84,7 @@ fn who_may_commit_to_a_group_with_members_p21() {
 }
 
 #[test]
-fn while_members_wait_for_their_assignment_only_transactions_may_commit() {
+fn only_transactional_commits_succeed_in_completing_rebalance() {
     let mut world = World::new();
     let (who, join) = world.enter(&member(""));
     world.pass_ms(4_000);
@@ -99,10 +99,10 @@ fn while_members_wait_for_their_assignment_only_transactions_may_commit() {
     assert_eq!(code(&mut world, staged), ErrorCode::None);
 }
 
-/// `ConsumerProtocolSubscription` version 0 of the topic `in`.
+/// A `ConsumerProtocolSubscription` (version 0) for the topic `in`.
 const SUBSCRIBED: &str = "\0\0\0\0\0\x01\0\x02in\0\0\0\0";
 
-/// The only member of a stable group in generation 1 commits offset 9 of `in`.
+/// Creates a Stable group with one member in generation 1, and commits offset 5 for `in`.
 fn alone_with_an_offset(world: &mut World, who: &As) -> As {
     let (who, join) = world.enter(who);
     world.pass_ms(4_000);
@@ -116,7 +116,7 @@ fn alone_with_an_offset(world: &mut World, who: &As) -> As {
 }
 
 #[test]
-fn offsets_of_a_subscribed_topic_stay_and_those_of_an_emptied_group_age_from_then_on() {
+fn subscribed_offsets_are_retained_and_expire_after_group_empties() {
     let mut world = World::new();
     let day_ms = 24 * 3_600_000;
     let consumer = As { protocols: &[("range", SUBSCRIBED)], ..member("") };
@@ -126,7 +126,7 @@ fn offsets_of_a_subscribed_topic_stay_and_those_of_an_emptied_group_age_from_the
     world.settle();
     let fetch =
         |world: &World| world.groups.fetch_all("g", |_: &TopicName| TopicId(7), false).unwrap();
-    assert_eq!(fetch(&world).len(), 1, "a member subscribes to it");
+    assert_eq!(fetch(&world).len(), 1, "a member subscribes to the topic");
     let to = world.ask();
     world.groups.delete_offsets(world.now, to, &Arc::from("g"), vec![in0()]);
     let refused = Ok(vec![(in0(), Err(GroupError::SubscribedToTopic))]);
@@ -136,14 +136,14 @@ fn offsets_of_a_subscribed_topic_stay_and_those_of_an_emptied_group_age_from_the
     world.now.wall_ms += 6 * day_ms;
     world.groups.expire_offsets(world.now);
     world.settle();
-    assert_eq!(fetch(&world).len(), 1, "it is empty for six days");
+    assert_eq!(fetch(&world).len(), 1, "the group has been empty for only six days");
     world.now.wall_ms += day_ms;
     world.groups.expire_offsets(world.now);
     world.settle();
     assert_eq!(world.state(), None);
 }
 
-/// A stable group of one with an offset of `in`, eight days later; whether the offset is still there.
+/// Returns whether a Stable group with one member still has its offset for `in` after eight days.
 fn keeps_its_offset(
     protocols: &'static [(&'static str, &'static str)],
     kind: &'static str,
@@ -159,16 +159,19 @@ fn keeps_its_offset(
 }
 
 #[test]
-fn of_a_stable_group_only_offsets_of_topics_that_nobody_subscribes_to_expire() {
+fn stable_group_expires_only_offsets_of_unsubscribed_topics() {
     const ANOTHER: &str = "\0\x01\0\0\0\x01\0\x02no\0\0\0\0";
     assert!(keeps_its_offset(&[("range", SUBSCRIBED)], "consumer"));
     assert!(!keeps_its_offset(&[("range", ANOTHER)], "consumer"));
-    assert!(keeps_its_offset(&[("range", "m")], "consumer"), "what it wants cannot be read");
-    assert!(keeps_its_offset(&[("v1", ANOTHER)], "connect"), "it has no subscriptions");
+    assert!(keeps_its_offset(&[("range", "m")], "consumer"), "the subscription cannot be decoded");
+    assert!(
+        keeps_its_offset(&[("v1", ANOTHER)], "connect"),
+        "the protocol type has no subscriptions"
+    );
 }
 
 #[test]
-fn a_group_with_members_and_no_offsets_outlives_the_sweep_and_its_coordinator() {
+fn group_with_members_and_no_offsets_survives_expiry_and_restart() {
     let mut world = World::new();
     let (leader, _) = world.two();
     world.groups.expire_offsets(world.now);
@@ -179,7 +182,7 @@ fn a_group_with_members_and_no_offsets_outlives_the_sweep_and_its_coordinator() 
 }
 
 #[test]
-fn offsets_of_an_emptied_group_age_from_then_on_for_the_next_coordinator_too() {
+fn retention_of_empty_group_continues_across_restart() {
     let mut world = World::new();
     let day_ms = 24 * 3_600_000;
     let who = alone_with_an_offset(&mut world, &member(""));
@@ -189,7 +192,11 @@ fn offsets_of_an_emptied_group_age_from_then_on_for_the_next_coordinator_too() {
     world.now.wall_ms += 6 * day_ms;
     world.groups.expire_offsets(world.now);
     world.settle();
-    assert_eq!(world.state(), Some(GroupState::Empty), "it is empty for six days");
+    assert_eq!(
+        world.state(),
+        Some(GroupState::Empty),
+        "the group has been empty for only six days"
+    );
     world.now.wall_ms += day_ms;
     world.groups.expire_offsets(world.now);
     world.settle();
@@ -197,7 +204,7 @@ fn offsets_of_an_emptied_group_age_from_then_on_for_the_next_coordinator_too() {
 }
 
 #[test]
-fn a_record_that_does_not_know_since_when_the_group_is_empty_says_so() {
+fn unknown_state_timestamp_round_trips() {
     let record = |state_timestamp_ms| GroupMetadata {
         protocol_type: "consumer".into(),
         generation: 3,
@@ -213,7 +220,7 @@ fn a_record_that_does_not_know_since_when_the_group_is_empty_says_so() {
 }
 
 #[test]
-fn offsets_can_be_deleted_one_by_one_once_nobody_is_subscribed() {
+fn offset_delete_succeeds_without_subscribers() {
     let mut world = World::new();
     let to = world.ask();
     world.groups.delete_offsets(world.now, to, &Arc::from("g"), vec![in0()]);

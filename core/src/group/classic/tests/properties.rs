@@ -1,5 +1,5 @@
-//! Random members, failures and crashes: generations never go back, one leader leads each, and
-//! everybody who waits is answered.
+//! Property tests with random members, failures and crashes. They check that generations never
+//! decrease, that each generation has one leader, and that every request gets a response.
 
 use proptest::prelude::*;
 
@@ -33,12 +33,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Four clients, the last two static, each with the generation it believes in.
+/// Four clients, the last two static, each with the last generation that it saw.
 struct Clients {
     world: World,
     clients: Vec<(As, i32)>,
     asked: Vec<(RequestId, usize)>,
-    /// The leader of each generation of this life, and the last generation told.
+    /// The leader of each generation since the last crash, and the latest generation in a response.
     leaders: BTreeMap<i32, MemberId>,
     newest: i32,
 }
@@ -107,15 +107,15 @@ impl Clients {
     fn joined(&mut self, who: usize, reply: JoinReply) {
         match reply.result {
             Ok(()) => {
-                assert!(reply.generation >= self.newest, "generations never go back");
+                assert!(reply.generation >= self.newest, "the generation must not decrease");
                 self.newest = reply.generation;
                 self.clients[who].0.member = reply.member.clone();
                 self.clients[who].1 = reply.generation;
-                // A static leader under a new id leads the same generation on.
+                // A static leader that rejoins under a new id still leads the same generation.
                 if !reply.members.is_empty() && self.clients[who].0.instance.is_none() {
                     let leader =
                         self.leaders.entry(reply.generation).or_insert(reply.leader.clone());
-                    assert_eq!(*leader, reply.member, "one member leads a generation");
+                    assert_eq!(*leader, reply.member, "a generation must have only one leader");
                 }
             }
             Err(GroupError::MemberIdRequired) => self.clients[who].0.member = reply.member,
@@ -129,12 +129,12 @@ impl Clients {
 
 proptest! {
     #[test]
-    fn everybody_is_answered(steps in proptest::collection::vec(step(), 1..120)) {
+    fn every_request_gets_a_response(steps in proptest::collection::vec(step(), 1..120)) {
         let mut clients = Clients::new();
         for step in &steps {
             clients.run(step);
         }
-        // Nothing fails any more, and time goes on: nobody waits for ever.
+        // Without further failures, every pending request must complete as time passes.
         clients.world.persists = true;
         clients.world.settle();
         for _ in 0..8 {
@@ -145,12 +145,12 @@ proptest! {
             clients.world.pass_ms(400_000);
         }
         clients.hear();
-        prop_assert!(clients.asked.is_empty(), "{:?} wait", clients.asked);
+        prop_assert!(clients.asked.is_empty(), "requests without a response: {:?}", clients.asked);
         prop_assert_eq!(clients.world.groups.next_timeout(), None);
     }
 
     #[test]
-    fn a_coordinator_that_starts_again_can_go_on(
+    fn restarted_coordinator_accepts_new_members(
         steps in proptest::collection::vec(step(), 1..60),
     ) {
         let mut clients = Clients::new();

@@ -1,4 +1,4 @@
-//! What members live through, in virtual time.
+//! Membership scenarios for classic groups, in virtual time.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn two_members_join_sync_heartbeat_and_one_leaves() {
 }
 
 #[test]
-fn the_leader_alone_is_told_of_everybody_and_member_ids_begin_with_the_clients() {
+fn only_leader_gets_member_list_and_ids_start_with_client_id() {
     let mut world = World::new();
     let (a, join_a) = world.enter(&member(""));
     let (b, join_b) = world.enter(&member(""));
@@ -35,13 +35,13 @@ fn the_leader_alone_is_told_of_everybody_and_member_ids_begin_with_the_clients()
 }
 
 #[test]
-fn a_first_rebalance_is_extended_while_members_come_and_no_further_than_its_timeout() {
+fn initial_rebalance_delay_is_extended_up_to_rebalance_timeout() {
     let mut world = World::new();
     let (_, first) = world.enter(&member(""));
     world.pass_ms(2_900);
     let (_, second) = world.enter(&member(""));
     world.pass_ms(200);
-    assert!(world.waits(first), "a member came: three seconds more");
+    assert!(world.waits(first), "a new member extends the delay by three seconds");
     world.pass_ms(3_000);
     assert!(!world.waits(first) && !world.waits(second));
     let mut world = World::new();
@@ -52,11 +52,11 @@ fn a_first_rebalance_is_extended_while_members_come_and_no_further_than_its_time
         assert!(world.waits(first));
     }
     world.pass_ms(5_000);
-    assert!(!world.waits(first), "thirty seconds are the limit");
+    assert!(!world.waits(first), "the delay is limited to thirty seconds");
 }
 
 #[test]
-fn a_silent_member_is_out_after_its_session_and_the_others_rebalance() {
+fn session_timeout_removes_member_and_triggers_rebalance() {
     let mut world = World::new();
     let (leader, other) = world.two();
     for _ in 0..4 {
@@ -68,11 +68,11 @@ fn a_silent_member_is_out_after_its_session_and_the_others_rebalance() {
     let again = world.join(&leader);
     assert_eq!(world.joined(again).generation, 2);
     world.pass_ms(60_000);
-    assert_eq!(world.state(), Some(GroupState::Empty), "it never asked for its assignment");
+    assert_eq!(world.state(), Some(GroupState::Empty), "the last member never sent SyncGroup");
 }
 
 #[test]
-fn a_commit_is_a_sign_of_life_and_a_lost_connection_is_none() {
+fn offset_commit_refreshes_session() {
     let mut world = World::new();
     let (leader, other) = world.two();
     for _ in 0..4 {
@@ -87,7 +87,7 @@ fn a_commit_is_a_sign_of_life_and_a_lost_connection_is_none() {
 }
 
 #[test]
-fn who_does_not_join_again_in_time_is_out_and_another_leads() {
+fn leader_that_does_not_rejoin_is_removed_and_replaced() {
     let mut world = World::new();
     let (leader, other) = world.two();
     let (third, join) = world.enter(&member(""));
@@ -108,7 +108,7 @@ fn who_does_not_join_again_in_time_is_out_and_another_leads() {
 }
 
 #[test]
-fn who_never_asks_for_its_assignment_is_out() {
+fn member_is_removed_on_sync_group_timeout() {
     let mut world = World::new();
     let (leader, other) = world.two();
     let (third, join) = world.enter(&member(""));
@@ -116,7 +116,7 @@ fn who_never_asks_for_its_assignment_is_out() {
     let replies = [world.joined(join), world.joined(again), world.joined(other_again)];
     assert!(replies.iter().all(|one| one.generation == 2));
     let sync = world.sync(&leader, 2, &[]);
-    assert_eq!(world.synced(sync), Ok(Bytes::new()), "who is not mentioned gets nothing");
+    assert_eq!(world.synced(sync), Ok(Bytes::new()), "an omitted member gets an empty assignment");
     let sync = world.sync(&other, 2, &[]);
     assert_eq!(world.synced(sync), Ok(Bytes::new()));
     for _ in 0..10 {
@@ -131,7 +131,7 @@ fn who_never_asks_for_its_assignment_is_out() {
 }
 
 #[test]
-fn an_assignment_counts_when_it_is_persisted() {
+fn assignment_takes_effect_once_persisted() {
     let mut world = World::new();
     let (leader, join) = world.enter(&member(""));
     world.pass_ms(4_000);
@@ -146,7 +146,7 @@ fn an_assignment_counts_when_it_is_persisted() {
 }
 
 #[test]
-fn an_assignment_that_cannot_be_written_makes_the_members_join_again() {
+fn failed_assignment_append_triggers_rebalance() {
     let mut world = World::new();
     let (leader, join) = world.enter(&member(""));
     world.pass_ms(4_000);
@@ -159,7 +159,7 @@ fn an_assignment_that_cannot_be_written_makes_the_members_join_again() {
 }
 
 #[test]
-fn an_assignment_of_a_generation_that_is_over_changes_nothing() {
+fn assignment_of_old_generation_is_ignored() {
     let mut world = World::new();
     let (leader, join) = world.enter(&member(""));
     world.pass_ms(4_000);
@@ -176,7 +176,7 @@ fn an_assignment_of_a_generation_that_is_over_changes_nothing() {
 }
 
 #[test]
-fn a_coordinator_that_starts_again_knows_the_members_and_restarts_their_sessions() {
+fn restarted_coordinator_loads_members_and_restarts_sessions() {
     let mut world = World::new();
     let (leader, other) = world.two();
     world.pass_ms(9_000);
@@ -196,14 +196,14 @@ fn a_coordinator_that_starts_again_knows_the_members_and_restarts_their_sessions
 }
 
 #[test]
-fn an_id_that_is_not_joined_with_lapses_and_holds_up_a_rebalance_until_then() {
+fn pending_member_delays_rebalance_until_it_expires() {
     let mut world = World::new();
     let (leader, other) = world.two();
     let to = world.join(&member(""));
     let pending = As { member: world.joined(to).member, ..member("") };
     let again = As { protocols: &[("range", "new"), ("sticky", "m")], ..other.clone() };
     let (again, led) = (world.join(&again), world.join(&leader));
-    assert!(world.waits(again) && world.waits(led), "the id may still be joined with");
+    assert!(world.waits(again) && world.waits(led), "the pending member may still join");
     world.pass_ms(10_000);
     assert_eq!((world.joined(again).generation, world.joined(led).generation), (2, 2));
     let to = world.join(&pending);
@@ -211,7 +211,7 @@ fn an_id_that_is_not_joined_with_lapses_and_holds_up_a_rebalance_until_then() {
 }
 
 #[test]
-fn a_full_group_refuses_new_members_and_keeps_its_own() {
+fn full_group_rejects_new_members_and_keeps_existing_ones() {
     let mut world = World::with(|config| config.members_max = 2);
     let (leader, _) = world.two();
     let to = world.join(&As { new_client: false, ..member("") });
@@ -220,7 +220,7 @@ fn a_full_group_refuses_new_members_and_keeps_its_own() {
 }
 
 #[test]
-fn a_group_that_waits_for_its_members_is_full_with_as_many_as_wait() {
+fn max_size_counts_pending_joins_during_rebalance() {
     let mut world = World::with(|config| config.members_max = 1);
     let (first, join) = world.enter(&member(""));
     let to = world.join(&As { new_client: false, ..member("") });
@@ -231,19 +231,19 @@ fn a_group_that_waits_for_its_members_is_full_with_as_many_as_wait() {
 }
 
 #[test]
-fn a_loaded_group_rebalances_only_when_it_has_more_members_than_it_may_have() {
+fn loaded_group_rebalances_only_if_above_max_size() {
     for (members_max, state) in
         [(1, GroupState::PreparingRebalance), (2, GroupState::Stable), (3, GroupState::Stable)]
     {
         let mut world = World::new();
         world.two();
         world.groups.config.members_max = members_max;
-        assert_eq!(world.crash().state(), Some(state), "{members_max} may be in it");
+        assert_eq!(world.crash().state(), Some(state), "group.max.size={members_max}");
     }
 }
 
 #[test]
-fn the_leave_of_a_stranger_disturbs_nobody() {
+fn leave_of_unknown_member_does_not_trigger_rebalance() {
     let mut world = World::new();
     let (leader, other) = world.two();
     let to = world.leave(&member("stranger"));
@@ -255,7 +255,7 @@ fn the_leave_of_a_stranger_disturbs_nobody() {
 }
 
 #[test]
-fn the_protocol_that_most_members_like_best_is_chosen() {
+fn protocol_preferred_by_most_members_is_selected() {
     const RANGE_FIRST: &[(&str, &str)] = &[("range", "m"), ("sticky", "m")];
     const STICKY_FIRST: &[(&str, &str)] = &[("sticky", "m"), ("range", "m")];
     let mut world = World::new();
@@ -268,7 +268,7 @@ fn the_protocol_that_most_members_like_best_is_chosen() {
 }
 
 #[test]
-fn a_sync_that_names_another_protocol_than_the_groups_is_refused() {
+fn sync_group_with_inconsistent_protocol_is_rejected() {
     let mut world = World::new();
     let (leader, _) = world.two();
     for (kind, protocol, answer) in [
@@ -294,7 +294,7 @@ fn a_sync_that_names_another_protocol_than_the_groups_is_refused() {
 }
 
 #[test]
-fn the_second_join_and_sync_of_a_member_answer_the_first() {
+fn second_join_or_sync_fails_the_first() {
     let mut world = World::new();
     let (a, first) = world.enter(&member(""));
     let second = world.join(&a);
@@ -311,7 +311,7 @@ fn the_second_join_and_sync_of_a_member_answer_the_first() {
 }
 
 #[test]
-fn resigning_answers_everybody_who_waits_and_leaves_no_timer() {
+fn resign_fails_pending_requests_and_cancels_timers() {
     let mut world = World::new();
     let (a, join) = world.enter(&member(""));
     world.pass_ms(4_000);
@@ -325,7 +325,7 @@ fn resigning_answers_everybody_who_waits_and_leaves_no_timer() {
 }
 
 #[test]
-fn an_empty_group_without_offsets_is_forgotten_and_can_be_deleted() {
+fn empty_group_without_offsets_is_removed_by_expiry() {
     let mut world = World::new();
     let (leader, other) = world.two();
     let to = world.ask();
@@ -337,7 +337,7 @@ fn an_empty_group_without_offsets_is_forgotten_and_can_be_deleted() {
         let to = world.leave(who);
         assert_eq!(world.left(to), Ok(()));
     }
-    // The one that is left over joins no more: its session, then the join's time.
+    // Let any remaining session and join timers expire.
     world.pass_ms(60_000);
     assert_eq!(world.state(), Some(GroupState::Empty));
     world.groups.expire_offsets(world.now);
@@ -347,7 +347,7 @@ fn an_empty_group_without_offsets_is_forgotten_and_can_be_deleted() {
 }
 
 #[test]
-fn a_protocol_that_is_named_twice_is_chosen_only_where_there_is_no_other() {
+fn duplicated_protocol_is_selected_only_without_alternative() {
     let cases: [(&'static [_], _); 3] = [
         (&[("range", "m"), ("sticky", "m"), ("range", "m")], "sticky"),
         (&[("range", "m"), ("range", "m")], "range"),

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// A Stable group of the static members `i` and `j` in generation 1: its leader and the other.
+/// Creates a Stable group with the static members `i` and `j` in generation 1. Returns the leader
+/// and the follower.
 fn two(world: &mut World) -> (As, As) {
     let (i, j) = (static_member("", "i"), static_member("", "j"));
     let (join_i, join_j) = (world.join(&i), world.join(&j));
@@ -24,7 +25,7 @@ fn restarted(who: &As) -> As {
 }
 
 #[test]
-fn a_restarted_follower_keeps_its_assignment_and_fences_its_former_self() {
+fn restarted_follower_keeps_assignment_and_fences_old_id() {
     let mut world = World::new();
     let (leader, other) = two(&mut world);
     let to = world.join(&restarted(&other));
@@ -42,7 +43,7 @@ fn a_restarted_follower_keeps_its_assignment_and_fences_its_former_self() {
 }
 
 #[test]
-fn a_restarted_leader_is_told_to_keep_the_assignment_or_that_another_leads() {
+fn restarted_leader_gets_skip_assignment_or_old_leader_id() {
     for new_client in [true, false] {
         let mut world = World::new();
         let (leader, _) = two(&mut world);
@@ -56,7 +57,7 @@ fn a_restarted_leader_is_told_to_keep_the_assignment_or_that_another_leads() {
 }
 
 #[test]
-fn a_restarted_member_with_another_choice_of_protocols_brings_a_rebalance() {
+fn restart_with_different_protocols_triggers_rebalance() {
     let mut world = World::new();
     let (leader, other) = two(&mut world);
     let to = world.join(&As { protocols: &[("sticky", "m")], ..restarted(&other) });
@@ -69,7 +70,7 @@ fn a_restarted_member_with_another_choice_of_protocols_brings_a_rebalance() {
 }
 
 #[test]
-fn a_return_that_the_group_does_not_wait_for_joins_like_anybody() {
+fn static_rejoin_overtaken_by_rebalance_becomes_regular_join() {
     let mut world = World::new();
     let (leader, other) = two(&mut world);
     world.persists = false;
@@ -82,7 +83,7 @@ fn a_return_that_the_group_does_not_wait_for_joins_like_anybody() {
 }
 
 #[test]
-fn two_that_return_at_once_are_both_persisted() {
+fn concurrent_static_rejoins_are_both_persisted() {
     let mut world = World::new();
     let (leader, other) = two(&mut world);
     world.persists = false;
@@ -100,7 +101,7 @@ fn two_that_return_at_once_are_both_persisted() {
 }
 
 #[test]
-fn of_two_that_return_under_one_instance_id_the_later_one_counts() {
+fn later_rejoin_with_same_instance_id_fences_earlier_one() {
     let mut world = World::new();
     let (_, other) = two(&mut world);
     world.persists = false;
@@ -116,7 +117,7 @@ fn of_two_that_return_under_one_instance_id_the_later_one_counts() {
 }
 
 #[test]
-fn a_return_that_cannot_be_written_changes_nothing() {
+fn static_rejoin_is_reverted_if_append_fails() {
     let mut world = World::new();
     let (_, other) = two(&mut world);
     world.persists = false;
@@ -127,7 +128,7 @@ fn a_return_that_cannot_be_written_changes_nothing() {
 }
 
 #[test]
-fn a_static_member_may_be_away_for_its_session_and_is_removed_by_its_instance_id() {
+fn static_member_is_removed_by_instance_id() {
     let mut world = World::new();
     let (leader, other) = two(&mut world);
     world.pass_ms(9_000);
@@ -140,7 +141,7 @@ fn a_static_member_may_be_away_for_its_session_and_is_removed_by_its_instance_id
 }
 
 #[test]
-fn the_wrong_member_under_an_instance_id_is_fenced_everywhere() {
+fn mismatched_instance_id_is_rejected_by_every_api() {
     let mut world = World::new();
     let (leader, other) = two(&mut world);
     let wrong = As { member: leader.member.clone(), ..other.clone() };
@@ -159,7 +160,7 @@ fn the_wrong_member_under_an_instance_id_is_fenced_everywhere() {
 }
 
 #[test]
-fn a_static_leader_that_stays_away_from_a_rebalance_leads_no_more() {
+fn static_leader_that_does_not_rejoin_loses_leadership() {
     let mut world = World::new();
     let (leader, other) = two(&mut world);
     let to = world.join(&As { protocols: &[("range", "new"), ("sticky", "new")], ..other.clone() });

@@ -1,11 +1,12 @@
-//! The table of `docs/protocol.md` §14.1, state by state.
+//! Tests for each state in the table of `docs/protocol.md` §14.1.
 
 use alloc::string::String;
 
 use super::*;
 use GroupState::{CompletingRebalance, Empty, PreparingRebalance, Stable};
 
-/// A group in a state, with a member of it and its generation. In Empty it is a former one.
+/// Returns a group in the given state, one of its members, and the generation. For Empty, the
+/// member is a former one.
 fn in_state(state: GroupState) -> (World, As, i32) {
     let mut world = World::new();
     let (leader, other) = world.two();
@@ -31,7 +32,7 @@ fn in_state(state: GroupState) -> (World, As, i32) {
 }
 
 #[test]
-fn heartbeats() {
+fn heartbeat_result_in_each_state() {
     use GroupError::{IllegalGeneration, RebalanceInProgress, UnknownMember};
     for (state, answer) in [
         (Empty, Err(UnknownMember)),
@@ -50,7 +51,7 @@ fn heartbeats() {
 }
 
 #[test]
-fn syncs() {
+fn sync_group_result_in_each_state() {
     use GroupError::{IllegalGeneration, RebalanceInProgress, UnknownMember};
     for (state, answer) in [
         (Empty, Err(UnknownMember)),
@@ -70,7 +71,7 @@ fn syncs() {
 }
 
 #[test]
-fn joins_of_known_members() {
+fn join_of_known_member_in_each_state() {
     for (state, leader_waits, unchanged_other_waits) in [
         (PreparingRebalance, false, true),
         (CompletingRebalance, false, false),
@@ -99,7 +100,7 @@ fn joins_of_known_members() {
 }
 
 #[test]
-fn joins_that_are_refused_found_no_group() {
+fn rejected_join_does_not_create_group() {
     use GroupError::{InconsistentProtocol, UnknownMember};
     for (who, error) in
         [(member("x"), UnknownMember), (As { protocols: &[], ..member("") }, InconsistentProtocol)]
@@ -121,8 +122,8 @@ fn joins_that_are_refused_found_no_group() {
 }
 
 #[test]
-fn a_group_id_and_names_as_long_as_records_have_room_for_are_taken() {
-    // The id that is given out ends with 36 characters of a UUID and what is before them.
+fn longest_storable_group_id_and_client_id_are_accepted() {
+    // A generated member id ends with a hyphen and a 36-character UUID.
     let (longest, too_long) = ("n".repeat(32_767 - 37), "n".repeat(32_767 - 36));
     for (client_id, answer) in
         [(longest, GroupError::MemberIdRequired), (too_long, GroupError::InvalidRequest)]
@@ -136,7 +137,7 @@ fn a_group_id_and_names_as_long_as_records_have_room_for_are_taken() {
 }
 
 #[test]
-fn a_member_without_a_common_protocol_is_refused() {
+fn member_without_common_protocol_is_rejected() {
     let mut world = World::new();
     world.two();
     let to = world.join(&As { protocols: &[("other", "m")], ..member("") });
@@ -144,7 +145,7 @@ fn a_member_without_a_common_protocol_is_refused() {
 }
 
 #[test]
-fn what_is_described_of_each_state() {
+fn describe_and_list_in_each_state() {
     for (state, protocol, metadata) in
         [(Empty, "", ""), (PreparingRebalance, "", ""), (Stable, "range", "m")]
     {

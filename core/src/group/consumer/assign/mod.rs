@@ -1,9 +1,9 @@
-//! The server side assignors of KIP-848: who is to have which partitions.
+//! The server-side assignors of KIP-848.
 //!
-//! # Rules
-//! * Every partition of a topic that somebody subscribes to goes to exactly one of its subscribers.
-//! * The same members, topics and former targets give the same assignment: members and topics are
-//!   taken by id (Kafka's order is that of hash maps).
+//! # Invariants
+//! * Every partition of a subscribed topic is assigned to exactly one of its subscribers.
+//! * The same members, topics and previous targets produce the same assignment, because members and
+//!   topics are processed in id order (Kafka uses hash map order).
 
 mod range;
 #[cfg(test)]
@@ -18,25 +18,24 @@ use super::member::Partitions;
 use crate::group::MemberId;
 use crate::types::TopicId;
 
-/// Of each topic everybody gets a range. Any other name stands for `uniform`: everybody gets equally
-/// many partitions, and keeps what it has.
+/// The name of the range assignor. Any other name selects `uniform`, which is balanced and sticky.
 const RANGE: &str = "range";
 
-/// A member, as an assignor sees it.
+/// A member, as input to an assignor.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriber {
     pub(super) instance: Option<Arc<str>>,
-    /// Topics that are there, only.
+    /// The subscribed topics that exist.
     pub(super) topics: BTreeSet<TopicId>,
-    /// Its former target.
+    /// The previous target assignment.
     pub(super) target: Partitions,
 }
 
-/// What is to be assigned, and to whom.
+/// The input of an assignor: the members and the partitions to assign.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Group {
     pub(super) members: BTreeMap<MemberId, Subscriber>,
-    /// How many partitions each subscribed topic has.
+    /// The partition count of each subscribed topic.
     pub(super) partitions: BTreeMap<TopicId, i32>,
 }
 
@@ -45,7 +44,7 @@ impl Group {
         self.partitions.get(&topic).copied().unwrap_or(0).max(0)
     }
 
-    /// Whether everybody subscribes to the same topics.
+    /// Returns whether all members subscribe to the same topics.
     fn is_homogeneous(&self) -> bool {
         let mut topics = self.members.values().map(|member| &member.topics);
         let first = topics.next();
@@ -53,7 +52,7 @@ impl Group {
     }
 }
 
-/// The new targets, one for each member.
+/// Computes the new target assignment of each member.
 pub(super) fn assign(assignor: &str, group: &Group) -> BTreeMap<MemberId, Partitions> {
     match assignor {
         RANGE => range::assign(group),

@@ -1,6 +1,6 @@
-//! `range`: of each topic every subscriber gets a run of neighbouring partitions, the first ones
-//! one more when they do not divide evenly. Topics with equally many partitions and the same
-//! subscribers are assigned alike. Static members come first, by instance id.
+//! The `range` assignor. Each subscriber of a topic gets a contiguous range of its partitions, and
+//! the first subscribers get one more if they do not divide evenly. Topics with the same partition
+//! count and subscribers are co-partitioned. Static members come first, ordered by instance id.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,7 +26,7 @@ pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
         let mut left = i32::try_from(subscribers.len()).unwrap_or(i32::MAX);
         let mut partitions = group.partitions_of(topic);
         for id in subscribers {
-            // The rest, divided among those that are left, rounded up.
+            // The remaining partitions divided by the remaining members, rounded up.
             let quota = partitions / left + i32::from(partitions % left > 0);
             if quota > 0 {
                 let target = targets.entry(id.clone()).or_default();

@@ -1,4 +1,4 @@
-//! Assignments are whole, balanced and sticky.
+//! Tests that assignments are complete, balanced and sticky.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -9,7 +9,7 @@ use super::*;
 
 const UNIFORM: &str = "uniform";
 
-/// A group: for each member the topics it subscribes to, and how many partitions each topic has.
+/// Builds a group from each member's subscribed topics and each topic's partition count.
 fn group(members: &[Vec<u128>], partitions: &[i32]) -> Group {
     let members = members.iter().enumerate().map(|(index, topics)| {
         let topics = topics.iter().map(|topic| TopicId(*topic)).collect();
@@ -40,7 +40,8 @@ fn owners(targets: &BTreeMap<MemberId, Partitions>) -> BTreeMap<(TopicId, i32), 
     owners
 }
 
-/// Every partition of a subscribed topic has one owner, who subscribes to it.
+/// Asserts that every partition of a subscribed topic has exactly one owner, which subscribes to
+/// it.
 fn assert_whole(group: &Group, targets: &BTreeMap<MemberId, Partitions>) {
     let owners = owners(targets);
     let mut wanted = BTreeSet::new();
@@ -49,12 +50,16 @@ fn assert_whole(group: &Group, targets: &BTreeMap<MemberId, Partitions>) {
     }
     assert_eq!(owners.keys().copied().collect::<BTreeSet<_>>(), wanted);
     for ((topic, _), owner) in owners {
-        assert!(group.members[&owner].topics.contains(&topic), "{owner} did not ask");
+        assert!(
+            group.members[&owner].topics.contains(&topic),
+            "{owner} owns a partition of a topic that it does not subscribe to"
+        );
     }
     assert_eq!(targets.len(), group.members.len());
 }
 
-/// Nobody could be helped by whoever has two more and something to give.
+/// Asserts that no member has at least two partitions more than another member that could take one
+/// of them.
 fn assert_balanced(group: &Group, targets: &BTreeMap<MemberId, Partitions>) {
     for (poor, member) in &group.members {
         for (rich, target) in targets {
@@ -62,7 +67,7 @@ fn assert_balanced(group: &Group, targets: &BTreeMap<MemberId, Partitions>) {
             let (rich_load, poor_load) = (load(target), load(&targets[poor]));
             assert!(
                 !could_give || rich_load <= poor_load + 1,
-                "{rich} has {rich_load}, {poor} {poor_load}"
+                "unbalanced: {rich} has {rich_load} partitions, {poor} has {poor_load}"
             );
         }
     }
@@ -79,7 +84,7 @@ fn subscriptions() -> impl Strategy<Value = (Vec<Vec<u128>>, Vec<i32>)> {
 
 proptest! {
     #[test]
-    fn uniform_is_whole_and_balanced((members, partitions) in subscriptions()) {
+    fn uniform_is_complete_and_balanced((members, partitions) in subscriptions()) {
         let group = group(&members, &partitions);
         let targets = assign(UNIFORM, &group);
         assert_whole(&group, &targets);
@@ -87,13 +92,13 @@ proptest! {
     }
 
     #[test]
-    fn range_is_whole((members, partitions) in subscriptions()) {
+    fn range_is_complete((members, partitions) in subscriptions()) {
         let group = group(&members, &partitions);
         assert_whole(&group, &assign(RANGE, &group));
     }
 
     #[test]
-    fn uniform_changes_nothing_that_need_not_change((members, partitions) in subscriptions()) {
+    fn uniform_keeps_a_balanced_assignment((members, partitions) in subscriptions()) {
         let group = group(&members, &partitions);
         let targets = assign(UNIFORM, &group);
         let again = assign(UNIFORM, &with_targets(group, &targets));
@@ -101,7 +106,7 @@ proptest! {
     }
 
     #[test]
-    fn a_member_that_comes_takes_no_more_than_its_share(
+    fn new_member_moves_at_most_its_share(
         members in 1_usize..9, partitions in prop::collection::vec(0_i32..20, 1..4),
     ) {
         let topics: Vec<u128> = (0..partitions.len() as u128).collect();
@@ -114,11 +119,11 @@ proptest! {
         let former = owners(&before);
         let moved = owners(&after).iter().filter(|(at, owner)| former[*at] != **owner).count();
         let total: i32 = partitions.iter().sum();
-        prop_assert!(moved <= total as usize / (members + 1) + 1, "{} moved", moved);
+        prop_assert!(moved <= total as usize / (members + 1) + 1, "{} partitions moved", moved);
     }
 
     #[test]
-    fn former_targets_of_any_kind_do_no_harm(
+    fn assignment_is_complete_for_arbitrary_previous_targets(
         (members, partitions) in subscriptions(), former in subscriptions(),
     ) {
         let former = group(&former.0, &former.1);
@@ -131,7 +136,7 @@ proptest! {
 }
 
 #[test]
-fn range_gives_neighbours_and_static_members_come_first() {
+fn range_is_contiguous_and_orders_static_members_first() {
     let mut group = group(&[alloc::vec![0, 1], alloc::vec![0, 1]], &[3, 4]);
     let last: MemberId = Arc::from("m001");
     group.members.get_mut(&last).unwrap().instance = Some(Arc::from("i"));

@@ -1,5 +1,5 @@
-//! `uniform` when everybody subscribes to the same topics: shares differ by one partition at
-//! most, and a member keeps what it has up to its share.
+//! The `uniform` assignor for members that all subscribe to the same topics. Quotas differ by at
+//! most one partition, and a member keeps its previous partitions up to its quota.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -18,7 +18,8 @@ pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
         topics.iter().copied().flat_map(of_topic).collect();
     let members = group.members.len();
     let quota = unassigned.len() / members;
-    // So many members get one more; those that have it already come first.
+    // The number of members that get one extra partition. Members that already have one take
+    // priority.
     let mut extra = unassigned.len() % members;
     let mut targets: BTreeMap<MemberId, Partitions> = BTreeMap::new();
     let mut unfilled: Vec<(&MemberId, usize)> = Vec::new();

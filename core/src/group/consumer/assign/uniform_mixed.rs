@@ -1,6 +1,7 @@
-//! `uniform` when members subscribe to different topics: each keeps what it has, what is free
-//! goes to the subscriber with the least, then partitions move from a topic's most loaded
-//! subscriber to its least loaded one while that evens them out.
+//! The `uniform` assignor for members with different subscriptions. Each member keeps its previous
+//! partitions, and unassigned partitions go to the least loaded subscriber. Partitions then move
+//! from each topic's most loaded subscriber to its least loaded one for as long as that improves
+//! the balance.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -10,7 +11,8 @@ use crate::group::MemberId;
 use crate::group::consumer::member::Partitions;
 use crate::types::TopicId;
 
-/// How often all topics are gone through: moving partitions of one topic may unsettle another.
+/// Maximum number of balancing passes over all topics. Moving partitions of one topic can unbalance
+/// another.
 const PASSES_MAX: usize = 16;
 
 pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
@@ -29,7 +31,7 @@ pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
     work.finish()
 }
 
-/// Members by their place in the order of ids.
+/// An assignment being built. Members are identified by their index in id order.
 struct Work {
     ids: Vec<MemberId>,
     loads: Vec<usize>,
@@ -71,8 +73,8 @@ impl Work {
         self.loads[to] += 1;
     }
 
-    /// Those with the most partitions for each subscriber first, of a tie those with the fewest
-    /// subscribers: where there is the least choice.
+    /// Returns the topics in assignment order: most partitions per subscriber first, then fewest
+    /// subscribers, since those leave the least choice.
     fn topics_in_order(&self, group: &Group) -> Vec<TopicId> {
         let mut topics: Vec<(TopicId, u64, u64)> = self
             .subscribers
@@ -83,14 +85,14 @@ impl Work {
             })
             .collect();
         topics.sort_by(|(id, parts, subs), (other_id, other_parts, other_subs)| {
-            // parts / subs against other_parts / other_subs, larger first, without division.
+            // Compare parts / subs with other_parts / other_subs, descending, without division.
             let (left, right) = (other_parts * subs, parts * other_subs);
             left.cmp(&right).then(subs.cmp(other_subs)).then(id.cmp(other_id))
         });
         topics.into_iter().map(|(topic, ..)| topic).collect()
     }
 
-    /// A topic's subscribers by load.
+    /// Returns a topic's subscribers, ordered by load.
     fn by_load(&self, topic: TopicId) -> BTreeSet<(usize, usize)> {
         let subscribers = self.subscribers.get(&topic).into_iter().flatten();
         subscribers.map(|index| (self.loads[*index], *index)).collect()
@@ -107,11 +109,11 @@ impl Work {
         }
     }
 
-    /// How many partitions were moved.
+    /// Balances one topic and returns the number of partitions moved.
     fn balance(&mut self, topic: TopicId) -> usize {
         let mut by_load = self.by_load(topic);
         let mut moved = 0;
-        // Those that have partitions of this topic, by load.
+        // The members that own partitions of this topic, ordered by load.
         let mut givers: BTreeSet<(usize, usize)> = by_load
             .iter()
             .filter(|(_, index)| self.owned.get(&topic).is_some_and(|all| all.contains_key(index)))

@@ -1,10 +1,10 @@
-//! What is decided counts when it is persisted, and not when it is not.
+//! Tests that an update takes effect when it is persisted and is rolled back when its append fails.
 
 use super::*;
 use crate::group::consumer::member::MemberState;
 
 impl World {
-    /// A coordinator that starts again has the same group.
+    /// Asserts that a restarted coordinator loads the same group, unless appends are in flight.
     pub(super) fn check_recovery(&self) {
         if self.waiting.is_empty() {
             let loaded = World::consumer_of(&self.reloaded());
@@ -14,15 +14,15 @@ impl World {
 }
 
 #[test]
-fn an_answer_waits_for_the_log_and_for_what_it_builds_on() {
+fn response_waits_for_own_and_earlier_appends() {
     let mut world = World::new();
     world.persists = false;
     let first = world.start(&joining("m1", &["a"]));
     let second = world.start(&joining("m2", &["a"]));
-    // It changes nothing, but tells of what is not persisted.
+    // This heartbeat changes nothing, but its response exposes unpersisted state.
     let third = world.start(&beating("m1", 2));
     assert_eq!(world.answers.len(), 0);
-    assert!(world.groups.list().unwrap().is_empty(), "nobody sees what is not persisted");
+    assert!(world.groups.list().unwrap().is_empty(), "unpersisted state must not be visible");
     world.persist();
     world.settle();
     for to in [first, second, third] {
@@ -32,7 +32,7 @@ fn an_answer_waits_for_the_log_and_for_what_it_builds_on() {
 }
 
 #[test]
-fn what_could_not_be_written_has_not_happened() {
+fn failed_append_rolls_back_update() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     let before = world.consumer();
@@ -42,7 +42,7 @@ fn what_could_not_be_written_has_not_happened() {
     world.fail();
     let failed = Some(Err(GroupError::Log(ErrorCode::KafkaStorageError)));
     assert_eq!(world.answer(joins), failed);
-    assert_eq!(world.answer(told), failed, "it built on it");
+    assert_eq!(world.answer(told), failed, "the response depended on the failed update");
     assert_eq!(world.consumer(), before);
     world.persists = true;
     world.check_recovery();
@@ -50,7 +50,7 @@ fn what_could_not_be_written_has_not_happened() {
 }
 
 #[test]
-fn what_came_before_what_could_not_be_written_stays() {
+fn rollback_keeps_earlier_in_flight_updates() {
     let mut world = World::new();
     world.persists = false;
     let first = world.start(&joining("m1", &["a"]));
@@ -58,9 +58,9 @@ fn what_came_before_what_could_not_be_written_stays() {
     world.fail_from(1);
     assert!(world.answer(second).unwrap().is_err());
     assert_eq!(world.consumer().members.len(), 1);
-    assert!(world.groups.list().unwrap().is_empty(), "the first is not persisted yet");
+    assert!(world.groups.list().unwrap().is_empty(), "the first update is not persisted yet");
     let told = world.start(&beating("m1", 2));
-    assert_eq!(world.answer(told), None, "it waits for the first");
+    assert_eq!(world.answer(told), None, "the response waits for the first update");
     world.persist();
     world.settle();
     assert_eq!(world.answer(first).unwrap().unwrap().epoch, 2);
@@ -69,7 +69,7 @@ fn what_came_before_what_could_not_be_written_stays() {
 }
 
 #[test]
-fn a_group_that_could_not_be_written_is_not_there() {
+fn group_is_not_created_if_append_fails() {
     let mut world = World::new();
     world.persists = false;
     let joins = world.start(&joining("m1", &["a"]));
@@ -80,7 +80,7 @@ fn a_group_that_could_not_be_written_is_not_there() {
 }
 
 #[test]
-fn a_member_whose_removal_could_not_be_written_is_late_again_later() {
+fn member_times_out_again_after_failed_removal() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     world.persists = false;
@@ -94,7 +94,7 @@ fn a_member_whose_removal_could_not_be_written_is_late_again_later() {
 }
 
 #[test]
-fn a_restarted_coordinator_knows_its_members_and_gives_them_a_session() {
+fn restarted_coordinator_loads_members_and_starts_sessions() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     world.join("m2", &["a"]);
@@ -110,7 +110,7 @@ fn a_restarted_coordinator_knows_its_members_and_gives_them_a_session() {
 }
 
 #[test]
-fn a_restarted_coordinator_waits_for_who_is_to_let_go_and_for_nobody_else() {
+fn restarted_coordinator_starts_rebalance_timer_only_for_revoking_members() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     world.confirm("m1").unwrap();
@@ -127,11 +127,11 @@ fn a_restarted_coordinator_waits_for_who_is_to_let_go_and_for_nobody_else() {
     }
     let left = world.consumer();
     let members: Vec<&str> = left.members.keys().map(|id| &**id).collect();
-    assert_eq!(members, ["m2"], "the other did not let go in time");
+    assert_eq!(members, ["m2"], "m1 did not revoke its partitions in time");
 }
 
 #[test]
-fn who_waits_when_the_partition_goes_is_told() {
+fn resign_fails_pending_heartbeats() {
     let mut world = World::new();
     world.persists = false;
     let joins = world.start(&joining("m1", &["a"]));

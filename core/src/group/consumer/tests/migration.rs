@@ -1,4 +1,4 @@
-//! Members of both protocols in one group, and groups that go from one to the other.
+//! Tests for groups that mix both protocols, and for upgrades and downgrades.
 
 use super::*;
 use crate::config::MigrationPolicy;
@@ -8,7 +8,7 @@ use crate::group::{
     GroupState, Heartbeat, JoinGroup, JoinReply, LeavingMember, OwnSettings, SyncGroup, Synced,
 };
 
-/// A `ConsumerProtocolSubscription` of version 1 for one topic, with these partitions of it owned.
+/// Encodes a version 1 `ConsumerProtocolSubscription` for one topic, with these owned partitions.
 fn subscription(topic: &str, owned: &[i32]) -> Bytes {
     let mut bytes = vec![0, 1, 0, 0, 0, 1, 0, topic.len() as u8];
     bytes.extend(topic.bytes());
@@ -48,7 +48,7 @@ impl World {
         }
         match self.answers.remove(&to) {
             Some(GroupReply::Join(reply)) => *reply,
-            other => panic!("not {other:?}"),
+            other => panic!("expected a JoinGroup response, got {other:?}"),
         }
     }
 
@@ -76,7 +76,7 @@ impl World {
             Some(GroupReply::Sync(result)) => {
                 result.map(|Synced { assignment, .. }| partitions_of(&assignment))
             }
-            other => panic!("not {other:?}"),
+            other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     }
 
@@ -88,7 +88,7 @@ impl World {
         result
     }
 
-    /// A member of the old protocol without an id; its id.
+    /// Joins a new classic-protocol member and returns its id.
     fn old_member(&mut self) -> MemberId {
         let id = self.old_join(&classic_join("", &[])).member;
         let joined = self.old_join(&classic_join(&id, &[]));
@@ -106,7 +106,7 @@ fn partitions_of(assignment: &Bytes) -> Vec<i32> {
     named.into_iter().flat_map(|(_, partitions)| partitions).collect()
 }
 
-/// A Stable classic group with one member that has everything.
+/// Creates a Stable classic group with one member that owns all partitions.
 fn classic_world(policy: MigrationPolicy) -> (World, MemberId) {
     let mut world = World::with(|config| config.consumer.migration = policy);
     let old = world.old_member();
@@ -115,24 +115,29 @@ fn classic_world(policy: MigrationPolicy) -> (World, MemberId) {
 }
 
 #[test]
-fn a_classic_group_is_upgraded_member_by_member_and_goes_on() {
+fn classic_group_is_upgraded_online() {
     let (mut world, old) = classic_world(MigrationPolicy::Bidirectional);
     let joined = world.beat(&joining("new", &["a"])).unwrap();
     assert!(world.is_consumer());
-    assert_eq!(joined.assignment, Some(Partitions::new()), "the old member has everything");
+    assert_eq!(
+        joined.assignment,
+        Some(Partitions::new()),
+        "the classic member still owns all partitions"
+    );
     world.check_recovery();
     let about = world.consumer().members[&old].about.clone();
     assert_eq!((&*about.client_id, &*about.client_host), ("old", "/h"));
     assert_eq!(about.rebalance_timeout_ms, REBALANCE_MS);
     assert_eq!(world.old_heartbeat(&old, 1), Err(GroupError::RebalanceInProgress));
-    // It joins saying what it has, and is told to let go; it joins again without that.
+    // The member rejoins with its owned partitions, gets a smaller assignment, and rejoins after
+    // revoking the rest.
     let joined = world.old_join(&classic_join(&old, &[0, 1, 2, 3]));
     let kept = world.old_sync(&old, joined.generation, &[]).unwrap();
     assert_eq!(kept, [0, 1]);
     assert_eq!(
         world.old_heartbeat(&old, joined.generation),
         Err(GroupError::RebalanceInProgress),
-        "it is to say that it has let go"
+        "the member must acknowledge the revocation"
     );
     let joined = world.old_join(&classic_join(&old, &[0, 1]));
     assert_eq!(joined.generation, world.consumer().epoch);
@@ -144,15 +149,15 @@ fn a_classic_group_is_upgraded_member_by_member_and_goes_on() {
     world.check_recovery();
 }
 
-/// What the static member "i" is given that comes back with the new protocol.
+/// Rejoins static member "i" with the consumer protocol and returns its assignment.
 fn given_on_return(world: &mut World) -> Vec<i32> {
     let joined = world.beat(&by_instance("i", joining("new", &["a"]))).unwrap();
     joined.assignment.iter().flatten().flat_map(|(_, at)| at).copied().collect()
 }
 
-/// It says nothing new, and nobody had been given anything yet.
+/// The subscription is unchanged, and no partitions had been assigned yet.
 #[test]
-fn a_static_member_that_joined_and_never_synced_is_given_partitions_with_the_new_protocol() {
+fn unsynced_static_member_gets_partitions_after_upgrade() {
     let mut world = World::with(|config| config.consumer.migration = MigrationPolicy::Upgrade);
     let old = JoinGroup { instance: Some(Arc::from("i")), ..classic_join("", &[]) };
     assert_eq!(world.old_join(&old).result, Ok(()));
@@ -160,9 +165,9 @@ fn a_static_member_that_joined_and_never_synced_is_given_partitions_with_the_new
     world.check_recovery();
 }
 
-/// As a group is that was read from the log after its coordinator died in a rebalance.
+/// A group is in this state when it is loaded after its coordinator crashed during a rebalance.
 #[test]
-fn a_static_member_of_a_stable_group_that_was_given_nothing_is_given_partitions_when_it_returns() {
+fn static_member_with_empty_assignment_gets_partitions_after_upgrade() {
     let mut world = World::with(|config| config.consumer.migration = MigrationPolicy::Upgrade);
     let old = JoinGroup { instance: Some(Arc::from("i")), ..classic_join("", &[]) };
     let joined = world.old_join(&old);
@@ -172,9 +177,10 @@ fn a_static_member_of_a_stable_group_that_was_given_nothing_is_given_partitions_
     world.check_recovery();
 }
 
-/// With nobody left who speaks the new protocol, only their joins have a target computed.
+/// Without consumer-protocol members, only a JoinGroup triggers the computation of a target
+/// assignment.
 #[test]
-fn when_the_last_new_member_goes_and_the_group_may_not_go_back_the_old_ones_join_again() {
+fn classic_members_rejoin_when_last_consumer_leaves_without_downgrade() {
     let (mut world, old) = classic_world(MigrationPolicy::Upgrade);
     world.beat(&joining("new", &["a"])).unwrap();
     let joined = world.old_join(&classic_join(&old, &[]));
@@ -190,7 +196,7 @@ fn when_the_last_new_member_goes_and_the_group_may_not_go_back_the_old_ones_join
 }
 
 #[test]
-fn when_the_last_new_member_goes_the_group_is_a_classic_one_again() {
+fn group_is_downgraded_when_last_consumer_protocol_member_leaves() {
     let (mut world, old) = classic_world(MigrationPolicy::Bidirectional);
     world.beat(&joining("new", &["a"])).unwrap();
     world.beat(&beating("new", -1)).unwrap();
@@ -206,7 +212,7 @@ fn when_the_last_new_member_goes_the_group_is_a_classic_one_again() {
 }
 
 #[test]
-fn the_policy_says_which_way_a_group_may_go() {
+fn migration_policy_controls_upgrade_and_downgrade() {
     for (policy, up) in [
         (MigrationPolicy::Bidirectional, true),
         (MigrationPolicy::Upgrade, true),
@@ -220,7 +226,7 @@ fn the_policy_says_which_way_a_group_may_go() {
         assert_eq!(world.is_consumer(), up);
         if policy == MigrationPolicy::Upgrade {
             world.beat(&beating("new", -1)).unwrap();
-            assert!(world.is_consumer(), "it may not go back");
+            assert!(world.is_consumer(), "the policy forbids a downgrade");
         }
     }
     let mut world = World::with(|config| config.consumer.migration = MigrationPolicy::Disabled);
@@ -230,17 +236,21 @@ fn the_policy_says_which_way_a_group_may_go() {
 }
 
 #[test]
-fn groups_that_are_not_of_consumers_and_custom_assignments_stay_classic() {
+fn group_with_other_protocol_type_is_not_upgraded() {
     let mut world = World::new();
     let connect = JoinGroup { protocol_type: Arc::from("connect"), ..classic_join("", &[]) };
     let id = world.old_join(&connect).member;
     world.old_join(&JoinGroup { member: id, ..connect });
     assert_eq!(world.beat(&joining("new", &["a"])), Err(GroupError::GroupIdNotFound));
-    assert_eq!(world.groups.state("g"), Some(GroupState::CompletingRebalance), "as it was");
+    assert_eq!(
+        world.groups.state("g"),
+        Some(GroupState::CompletingRebalance),
+        "state is unchanged"
+    );
 }
 
 #[test]
-fn an_upgrade_that_could_not_be_written_leaves_the_classic_group() {
+fn failed_upgrade_restores_classic_group() {
     let (mut world, old) = classic_world(MigrationPolicy::Bidirectional);
     world.persists = false;
     let joins = world.start(&joining("new", &["a"]));
@@ -250,12 +260,12 @@ fn an_upgrade_that_could_not_be_written_leaves_the_classic_group() {
     assert_eq!(world.old_heartbeat(&old, 1), Ok(()));
     world.persists = true;
     world.later(10_001);
-    assert_eq!(world.groups.state("g"), Some(GroupState::Empty), "its session goes on");
+    assert_eq!(world.groups.state("g"), Some(GroupState::Empty), "the session timer still runs");
 }
 
-/// Otherwise nobody is waited for any more, and who joins waits for ever.
+/// Otherwise the join timer would not run, and a JoinGroup request would wait forever.
 #[test]
-fn a_rebalance_goes_on_after_an_upgrade_that_could_not_be_written() {
+fn rebalance_continues_after_failed_upgrade() {
     let mut world = World::with(|config| config.initial_rebalance_delay_ms = 3_000);
     let id = world.old_join(&classic_join("", &[])).member;
     let join = |world: &mut World| {
@@ -267,16 +277,16 @@ fn a_rebalance_goes_on_after_an_upgrade_that_could_not_be_written() {
     world.start(&joining("new", &["a"]));
     world.fail();
     world.persists = true;
-    assert!(world.answers.contains_key(&first), "it was told to join again");
+    assert!(world.answers.contains_key(&first), "the first JoinGroup got a response");
     assert_eq!(world.groups.state("g"), Some(GroupState::PreparingRebalance));
     let again = join(&mut world);
     world.later(1);
-    assert!(world.answers.contains_key(&again), "everybody is there");
+    assert!(world.answers.contains_key(&again), "all members have joined");
     assert_eq!(world.groups.state("g"), Some(GroupState::CompletingRebalance));
 }
 
 #[test]
-fn an_empty_group_is_whatever_comes_next() {
+fn empty_group_takes_protocol_of_next_member() {
     let mut world = World::new();
     world.join("new", &["a"]);
     world.beat(&beating("new", -1)).unwrap();
@@ -292,7 +302,7 @@ fn an_empty_group_is_whatever_comes_next() {
 }
 
 #[test]
-fn an_old_member_that_is_told_to_join_and_does_not_is_out() {
+fn classic_member_is_removed_on_join_timeout() {
     let (mut world, old) = classic_world(MigrationPolicy::Bidirectional);
     world.join("new", &["a"]);
     for _ in 0..4 {
@@ -310,7 +320,7 @@ fn an_old_member_that_is_told_to_join_and_does_not_is_out() {
 }
 
 #[test]
-fn an_old_member_leaves_a_consumer_group() {
+fn classic_member_leaves_consumer_group() {
     let (mut world, old) = classic_world(MigrationPolicy::Bidirectional);
     world.join("new", &["a"]);
     let leaving = vec![
@@ -318,15 +328,15 @@ fn an_old_member_leaves_a_consumer_group() {
         LeavingMember { id: Arc::from("x"), instance: None },
     ];
     let to = world.ask(|groups, now, to| groups.leave(now, to, &group(), leaving));
-    let Some(GroupReply::Leave(reply)) = world.answers.remove(&to) else { panic!("no answer") };
+    let Some(GroupReply::Leave(reply)) = world.answers.remove(&to) else { panic!("no response") };
     let results: Vec<_> = reply.members.iter().map(|(_, result)| *result).collect();
     assert_eq!(results, [Ok(()), Err(GroupError::UnknownMember)]);
     assert_eq!(world.consumer().members.len(), 1);
 }
 
-/// Otherwise the last member of the new protocol takes its partitions with it.
+/// Otherwise the partitions of the last consumer-protocol member would stay unassigned.
 #[test]
-fn the_rebalance_of_a_downgraded_group_outlives_its_coordinator() {
+fn rebalance_after_downgrade_survives_coordinator_restart() {
     let (mut world, old) = classic_world(MigrationPolicy::Bidirectional);
     world.join("new", &["a"]);
     world.beat(&beating("new", -1)).unwrap();
@@ -338,11 +348,11 @@ fn the_rebalance_of_a_downgraded_group_outlives_its_coordinator() {
     let given = world.old_sync(&old, joined.generation, &[(&old, &[0, 1, 2, 3])]);
     assert_eq!(given, Ok(vec![0, 1, 2, 3]));
     world.groups = world.reloaded();
-    assert_eq!(world.groups.state("g"), Some(GroupState::Stable), "once is enough");
+    assert_eq!(world.groups.state("g"), Some(GroupState::Stable), "no second rebalance");
 }
 
 #[test]
-fn a_downgrade_that_could_not_be_written_answers_who_waits_and_leaves_the_consumer_group() {
+fn failed_downgrade_fails_pending_requests_and_restores_consumer_group() {
     let (mut world, old) = classic_world(MigrationPolicy::Bidirectional);
     world.beat(&joining("new", &["a"])).unwrap();
     let before = world.consumer();
@@ -359,7 +369,7 @@ fn a_downgrade_that_could_not_be_written_answers_who_waits_and_leaves_the_consum
         assignments: BTreeMap::new(),
     };
     let waits = world.ask(|groups, now, to| groups.sync(now, to, sync));
-    assert!(!world.answers.contains_key(&waits), "its assignment is being written");
+    assert!(!world.answers.contains_key(&waits), "the assignment is in flight");
     world.fail();
     assert!(matches!(world.answers.remove(&waits), Some(GroupReply::Sync(Err(_)))));
     assert_eq!(world.consumer(), before);
@@ -368,7 +378,8 @@ fn a_downgrade_that_could_not_be_written_answers_who_waits_and_leaves_the_consum
     world.check_recovery();
 }
 
-/// A consumer group of one new member that has everything, and an old one that waits for its share.
+/// Creates a consumer group in which a consumer-protocol member owns all partitions and a classic
+/// member waits for its share.
 fn consumer_world() -> (World, MemberId) {
     let mut world = World::new();
     world.join("new", &["a"]);
@@ -381,12 +392,12 @@ fn consumer_world() -> (World, MemberId) {
 }
 
 #[test]
-fn an_old_member_joins_again_when_what_it_waits_for_is_free_and_not_before() {
+fn classic_member_rejoins_only_once_partitions_are_released() {
     let (mut world, old) = consumer_world();
     let generation = world.generation(&old);
-    assert_eq!(world.old_heartbeat(&old, generation), Ok(()), "another has them still");
+    assert_eq!(world.old_heartbeat(&old, generation), Ok(()), "still owned by another member");
     world.keep("new").unwrap();
-    assert_eq!(world.old_heartbeat(&old, generation), Ok(()), "it was told to let go");
+    assert_eq!(world.old_heartbeat(&old, generation), Ok(()), "revocation is not acknowledged");
     world.confirm("new").unwrap();
     let told = world.old_heartbeat(&old, generation);
     assert_eq!(told, Err(GroupError::RebalanceInProgress));
@@ -396,7 +407,7 @@ fn an_old_member_joins_again_when_what_it_waits_for_is_free_and_not_before() {
 }
 
 #[test]
-fn an_old_member_with_nothing_to_do_is_left_alone_however_long() {
+fn reconciled_classic_member_is_not_asked_to_rejoin() {
     let (mut world, old) = consumer_world();
     world.keep("new").unwrap();
     world.confirm("new").unwrap();
@@ -410,11 +421,11 @@ fn an_old_member_with_nothing_to_do_is_left_alone_however_long() {
     }
     let again = world.old_join(&classic_join(&old, &owned));
     assert_eq!((again.result, again.generation), (Ok(()), joined.generation));
-    assert_eq!(world.consumer().epoch, epoch, "it said nothing new");
+    assert_eq!(world.consumer().epoch, epoch, "the subscription did not change");
 }
 
 #[test]
-fn an_old_member_joins_for_a_new_target_and_not_for_one_that_is_put_off() {
+fn classic_member_rejoins_only_after_assignment_interval() {
     let (mut world, old) = consumer_world();
     world.keep("new").unwrap();
     world.confirm("new").unwrap();
@@ -431,7 +442,7 @@ fn an_old_member_joins_for_a_new_target_and_not_for_one_that_is_put_off() {
 }
 
 #[test]
-fn a_sync_of_an_old_member_goes_by_its_protocol_and_by_the_newest_target() {
+fn classic_sync_checks_protocol_and_target_epoch() {
     let (world, old) = consumer_world();
     let generation = world.generation(&old);
     let sync = |world: &mut World, kind: &str, protocol: &str| {
@@ -447,7 +458,7 @@ fn a_sync_of_an_old_member_goes_by_its_protocol_and_by_the_newest_target() {
         let to = world.ask(|groups, now, to| groups.sync(now, to, sync));
         match world.answers.remove(&to) {
             Some(GroupReply::Sync(result)) => result.map(|_| ()),
-            other => panic!("not {other:?}"),
+            other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     };
     for (kind, protocol, answer) in [
@@ -464,7 +475,7 @@ fn a_sync_of_an_old_member_goes_by_its_protocol_and_by_the_newest_target() {
 }
 
 #[test]
-fn an_old_member_needs_a_consumers_protocol_that_the_other_old_ones_know() {
+fn classic_member_needs_consumer_type_and_common_protocol() {
     let (mut world, _) = consumer_world();
     let named = |name: &str| Protocol { name: Arc::from(name), metadata: subscription("a", &[]) };
     let other = JoinGroup { protocols: vec![named("sticky")], ..classic_join("", &[]) };
@@ -473,10 +484,11 @@ fn an_old_member_needs_a_consumers_protocol_that_the_other_old_ones_know() {
     assert_eq!(world.old_join(&connect).result, Err(GroupError::InconsistentProtocol));
     let both =
         JoinGroup { protocols: vec![named("sticky"), named("range")], ..classic_join("", &[]) };
-    assert_eq!(world.old_join(&both).result, Err(GroupError::MemberIdRequired), "it may join");
+    assert_eq!(world.old_join(&both).result, Err(GroupError::MemberIdRequired), "join allowed");
 }
 
-/// A consumer group of a static member "i" and perhaps others, which comes back with the old protocol.
+/// Creates a consumer group with static member "i" and optionally one other member, then rejoins
+/// "i" with the classic protocol.
 fn with_a_static_member(others: bool, policy: MigrationPolicy) -> World {
     let mut world = World::with(|config| config.consumer.migration = policy);
     world.beat(&by_instance("i", joining("m", &["a"]))).unwrap();
@@ -490,15 +502,15 @@ fn with_a_static_member(others: bool, policy: MigrationPolicy) -> World {
 }
 
 #[test]
-fn when_the_last_new_member_comes_back_with_the_old_protocol_the_group_is_a_classic_one() {
+fn group_is_downgraded_when_last_consumer_rejoins_with_classic_protocol() {
     use MigrationPolicy::{Bidirectional, Upgrade};
     assert!(!with_a_static_member(false, Bidirectional).is_consumer());
-    assert!(with_a_static_member(true, Bidirectional).is_consumer(), "another is new still");
-    assert!(with_a_static_member(false, Upgrade).is_consumer(), "it may not go back");
+    assert!(with_a_static_member(true, Bidirectional).is_consumer(), "a consumer remains");
+    assert!(with_a_static_member(false, Upgrade).is_consumer(), "the policy forbids a downgrade");
 }
 
 #[test]
-fn a_static_old_member_comes_back_to_a_consumer_group_in_its_own_place() {
+fn static_classic_member_replaces_itself_in_consumer_group() {
     let mut world = World::new();
     world.join("new", &["a"]);
     let first = JoinGroup { instance: Some(Arc::from("i")), ..classic_join("", &[]) };
@@ -515,7 +527,7 @@ fn a_static_old_member_comes_back_to_a_consumer_group_in_its_own_place() {
 }
 
 #[test]
-fn a_static_old_member_is_taken_out_by_its_instance_id_alone_or_with_its_own_member_id() {
+fn static_classic_member_leaves_with_or_without_member_id() {
     for (names_itself, id, answer) in
         [(true, "", Ok(())), (false, "", Ok(())), (false, "x", Err(GroupError::FencedInstance))]
     {
@@ -526,7 +538,9 @@ fn a_static_old_member_is_taken_out_by_its_instance_id_alone_or_with_its_own_mem
         let id = if names_itself { member } else { Arc::from(id) };
         let leaving = vec![LeavingMember { id, instance: Some(Arc::from("i")) }];
         let to = world.ask(|groups, now, to| groups.leave(now, to, &group(), leaving));
-        let Some(GroupReply::Leave(reply)) = world.answers.remove(&to) else { panic!("no answer") };
+        let Some(GroupReply::Leave(reply)) = world.answers.remove(&to) else {
+            panic!("no response")
+        };
         assert_eq!(reply.members[0].1, answer);
         let left = if answer.is_ok() { 1 } else { 2 };
         assert_eq!(world.consumer().members.len(), left);

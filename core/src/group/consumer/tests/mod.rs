@@ -1,4 +1,5 @@
-//! Consumer groups: a coordinator, its clock, its topics, its log, and whoever asks it.
+//! Test harness for consumer groups: a coordinator with a virtual clock, topics, a log and request
+//! helpers.
 
 mod failures;
 mod migration;
@@ -28,12 +29,12 @@ use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
 use crate::types::{Offset, TopicId, TopicName};
 
-/// A record of the offsets log; without a value a tombstone.
+/// A record of the offsets log. No value means a tombstone.
 type KeyValue = (Bytes, Option<Bytes>);
 
 const REBALANCE_MS: i32 = 30_000;
 
-/// A topic's id in these tests: its name's first byte.
+/// Returns a topic's id in these tests: the first byte of its name.
 fn topic_id(name: &str) -> TopicId {
     TopicId(u128::from(name.as_bytes()[0]))
 }
@@ -49,9 +50,9 @@ struct World {
     now: Now,
     topics: BTreeMap<&'static str, i32>,
     changes: Offset,
-    /// What is persisted.
+    /// The persisted records.
     log: Vec<KeyValue>,
-    /// What is not persisted yet.
+    /// The in-flight appends.
     waiting: Vec<(AppendId, Vec<KeyValue>)>,
     answers: BTreeMap<RequestId, GroupReply>,
     asked: u64,
@@ -59,7 +60,8 @@ struct World {
 }
 
 impl World {
-    /// With topics "a" of 4 and "b" of 2 partitions, and no time between assignments.
+    /// Creates a harness with topics "a" (4 partitions) and "b" (2 partitions), and an assignment
+    /// interval of 0.
     fn new() -> Self {
         Self::with(|_| {})
     }
@@ -102,7 +104,7 @@ impl World {
         self.groups.topic_gone(topic_id(name), self.changes);
     }
 
-    /// A new life of the coordinator, from what is persisted.
+    /// Restarts the coordinator from the persisted log.
     fn restart(&mut self) {
         self.waiting.clear();
         self.answers.clear();
@@ -136,7 +138,7 @@ impl World {
     }
 
     fn consumer(&self) -> Arc<Consumer> {
-        Self::consumer_of(&self.groups).expect("it is a consumer group")
+        Self::consumer_of(&self.groups).expect("the group is a consumer group")
     }
 
     fn is_consumer(&self) -> bool {
@@ -147,7 +149,7 @@ impl World {
         while let Some(effect) = self.groups.poll_effect() {
             match effect {
                 GroupEffect::Reply { to, reply } => {
-                    assert!(self.answers.insert(to, reply).is_none(), "{to:?} answered twice");
+                    assert!(self.answers.insert(to, reply).is_none(), "{to:?} got two responses");
                 }
                 GroupEffect::Append { id, records, .. } => {
                     self.waiting.push((id, records));
@@ -159,7 +161,7 @@ impl World {
         }
     }
 
-    /// Everything that is being written is persisted.
+    /// Persists all in-flight appends.
     fn persist(&mut self) {
         for (id, records) in core::mem::take(&mut self.waiting) {
             let base = self.log.len() as Offset;
@@ -172,7 +174,7 @@ impl World {
         self.fail_from(0);
     }
 
-    /// What is being written fails, but for the first so many.
+    /// Fails all in-flight appends except the first `first`.
     fn fail_from(&mut self, first: usize) {
         let from = first.min(self.waiting.len());
         for (id, _) in self.waiting.split_off(from) {
@@ -197,27 +199,27 @@ impl World {
         match self.answers.remove(&to) {
             Some(GroupReply::ConsumerHeartbeat(result)) => Some(*result),
             None => None,
-            other => panic!("a beat was expected, not {other:?}"),
+            other => panic!("expected a ConsumerGroupHeartbeat response, got {other:?}"),
         }
     }
 
     fn beat(&mut self, beat: &ConsumerHeartbeat) -> Result<ConsumerBeat, GroupError> {
         let to = self.start(beat);
-        self.answer(to).expect("it is answered")
+        self.answer(to).expect("the heartbeat gets a response")
     }
 
-    /// Joins with these topics; its epoch.
+    /// Joins with a subscription to these topics and returns the member epoch.
     fn join(&mut self, member: &str, topics: &[&str]) -> i32 {
         self.beat(&joining(member, topics)).unwrap().epoch
     }
 
-    /// The member's own epoch, without a change; what it says it has.
+    /// Sends a heartbeat with the member's current epoch and no changes.
     fn keep(&mut self, member: &str) -> Result<ConsumerBeat, GroupError> {
         let holding = self.consumer().members[member].holding.clone();
         self.beat(&beating(member, holding.epoch))
     }
 
-    /// The member says that it has what is assigned to it, and nothing else.
+    /// Sends a heartbeat that reports exactly the assigned partitions as owned.
     fn confirm(&mut self, member: &str) -> Result<ConsumerBeat, GroupError> {
         let holding = self.consumer().members[member].holding.clone();
         let owned = member::without_epochs(&holding.assigned);

@@ -1,4 +1,4 @@
-//! Offsets of consumer groups: who may commit, fetch and delete them, and when they go.
+//! Tests for offset commit, fetch, deletion and expiry in consumer groups.
 
 use super::*;
 use crate::group::commit::{CommitPartition, OffsetCommit, TxnOffsets};
@@ -31,13 +31,13 @@ impl World {
         });
         match self.answers.remove(&to) {
             Some(GroupReply::Commit(parts)) => parts[0].1,
-            other => panic!("not {other:?}"),
+            other => panic!("expected a commit response, got {other:?}"),
         }
     }
 }
 
 #[test]
-fn who_may_commit() {
+fn offset_commit_validation() {
     use GroupError::{IllegalGeneration, StaleMemberEpoch, UnknownMember, UnsupportedVersion};
     let mut world = World::new();
     world.join("m1", &["a"]);
@@ -45,9 +45,9 @@ fn who_may_commit() {
     world.keep("m1").unwrap();
     world.confirm("m1").unwrap();
     world.keep("m2").unwrap();
-    // m1 has 0 and 1 since epoch 2, m2 has 2 and 3 since epoch 3; both are in epoch 3.
+    // m1 owns 0 and 1 since epoch 2, and m2 owns 2 and 3 since epoch 3. Both are in epoch 3.
     let table = [
-        // member, epoch, version, partition, transactional, answer
+        // member id, epoch, version, partition, transactional, expected result
         ("m1", 3, 9, 0, false, Ok(())),
         ("m1", 2, 9, 0, false, Ok(())),
         ("m1", 2, 9, 2, false, Err(StaleMemberEpoch)),
@@ -71,20 +71,20 @@ fn who_may_commit() {
     }
     world.beat(&beating("m1", -1)).unwrap();
     world.beat(&beating("m2", -1)).unwrap();
-    assert_eq!(world.commit(&commit_of("", -1, 9, 0), false), Ok(()), "nobody is in it");
+    assert_eq!(world.commit(&commit_of("", -1, 9, 0), false), Ok(()), "the group is empty");
     let zombie = world.commit(&commit_of("m1", 0, 9, 0), false);
-    assert_eq!(zombie, Err(UnknownMember), "an epoch is a member's");
+    assert_eq!(zombie, Err(UnknownMember), "a commit with an epoch requires a known member");
 }
 
 #[test]
-fn a_consumer_group_is_no_classic_group_to_whoever_describes_it() {
+fn describe_groups_does_not_find_consumer_group() {
     let mut world = World::new();
     world.join("m", &["a"]);
     assert_eq!(world.groups.describe("g"), Err(GroupError::GroupIdNotFound));
 }
 
 #[test]
-fn who_may_fetch() {
+fn offset_fetch_validation() {
     use GroupError::{StaleMemberEpoch, UnknownMember};
     let mut world = World::new();
     world.join("m", &["a"]);
@@ -99,7 +99,7 @@ fn who_may_fetch() {
 }
 
 #[test]
-fn offsets_of_subscribed_topics_stay_and_others_age_from_their_commit() {
+fn only_offsets_of_unsubscribed_topics_expire() {
     let mut world = World::with(|config| config.offsets_retention_ms = 1_000);
     world.join("m", &["a"]);
     assert_eq!(world.commit(&commit_of("m", 2, 9, 0), false), Ok(()));
@@ -115,19 +115,19 @@ fn offsets_of_subscribed_topics_stay_and_others_age_from_their_commit() {
         Some(GroupReply::OffsetsDeleted(Ok(parts))) => {
             assert_eq!(parts[0].1, Err(GroupError::SubscribedToTopic));
         }
-        other => panic!("not {other:?}"),
+        other => panic!("expected an OffsetDelete response, got {other:?}"),
     }
     world.beat(&beating("m", -1)).unwrap();
     let now = world.now;
     world.groups.expire_offsets(now);
     world.settle();
-    assert_eq!(world.groups.list(), Ok(vec![]), "the group goes with its last offset");
+    assert_eq!(world.groups.list(), Ok(vec![]), "the group is deleted with its last offset");
     world.restart();
     assert_eq!(world.groups.list(), Ok(vec![]));
 }
 
 #[test]
-fn a_consumer_group_without_members_stays_while_it_has_offsets_or_a_transaction_may_give_it_some() {
+fn empty_group_is_kept_while_it_has_committed_or_pending_offsets() {
     let plain = (false, commit_of("m", 2, 9, 0));
     let staged = (true, commit_of("m", 2, 9, 0));
     for (transactional, commit) in [plain, staged] {
@@ -139,9 +139,9 @@ fn a_consumer_group_without_members_stays_while_it_has_offsets_or_a_transaction_
         let now = world.now;
         world.groups.expire_offsets(now);
         world.settle();
-        assert_eq!(world.log.len(), written, "staged: {transactional}");
-        assert!(world.is_consumer(), "staged: {transactional}");
+        assert_eq!(world.log.len(), written, "transactional: {transactional}");
+        assert!(world.is_consumer(), "transactional: {transactional}");
         world.restart();
-        assert!(world.is_consumer(), "staged: {transactional}");
+        assert!(world.is_consumer(), "transactional: {transactional}");
     }
 }

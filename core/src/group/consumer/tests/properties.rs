@@ -1,5 +1,6 @@
-//! Whatever members do, and however often the coordinator fails and starts again: no partition is
-//! with two of them, epochs do not go back, and the log has the whole group.
+//! Property test with random member actions, append failures and coordinator restarts. It checks
+//! that no partition has two owners, that epochs never decrease, and that the log contains the
+//! whole group.
 
 use proptest::prelude::*;
 
@@ -36,7 +37,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a member takes itself to have: what it was told, less what it was told to let go of.
+/// A client's view of its member epoch and owned partitions, from its last response.
 #[derive(Clone, Debug, Default)]
 struct Client {
     epoch: i32,
@@ -57,14 +58,14 @@ fn told(clients: &mut [Client; 4], member: usize, answer: Result<ConsumerBeat, G
             }
         }
         Err(GroupError::Log(_)) => {}
-        // Fenced or unknown: it lets go of everything.
+        // A fenced or unknown member gives up all its partitions.
         Err(_) => clients[member] = Client::default(),
     }
 }
 
 proptest! {
     #[test]
-    fn no_partition_is_with_two_members(steps in prop::collection::vec(step(), 1..120)) {
+    fn partition_never_has_two_owners(steps in prop::collection::vec(step(), 1..120)) {
         let mut world = World::new();
         world.persists = false;
         let mut clients: [Client; 4] = Default::default();
@@ -108,7 +109,8 @@ proptest! {
                 }
                 Step::Fail { all_but } => world.fail_from(all_but),
                 Step::Restart => {
-                    // Clients lose their answers, and begin anew when they are not known.
+                    // Pending responses are lost. A client that the coordinator does not know
+                    // starts over.
                     open.clear();
                     world.restart();
                 }
@@ -122,7 +124,7 @@ proptest! {
                 }
             }
             open = still_open;
-            // Members that are out have no right to anything, whatever they still believe.
+            // Ignore removed members, whichever partitions they still claim.
             let persisted = World::consumer_of(&world.reloaded());
             let mut with: BTreeMap<(TopicId, i32), usize> = BTreeMap::new();
             for (index, client) in clients.iter().enumerate() {
@@ -136,11 +138,11 @@ proptest! {
                 });
                 for at in at_once(&client.has).filter(|_| is_current) {
                     let other = with.insert(at, index);
-                    prop_assert!(other.is_none(), "{:?} is with {:?} and {}", at, other, index);
+                    prop_assert!(other.is_none(), "{:?} is owned by both {:?} and {}", at, other, index);
                 }
             }
             let now = persisted.map_or(0, |group| group.epoch);
-            prop_assert!(now == 0 || now >= epoch, "the epoch went back");
+            prop_assert!(now == 0 || now >= epoch, "the group epoch decreased");
             epoch = now.max(epoch);
         }
     }

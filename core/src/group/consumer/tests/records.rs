@@ -1,4 +1,4 @@
-//! Records have Kafka's bytes, as Apache Kafka 4.4.0's own classes write them.
+//! Tests that records are byte-identical to those written by the classes of Apache Kafka 4.4.0.
 
 use alloc::string::String;
 
@@ -21,7 +21,7 @@ fn epochs(topic: u128, partitions: &[(i32, i32)]) -> Epochs {
 }
 
 #[test]
-fn every_key_has_kafkas_bytes() {
+fn key_encodings_match_kafka() {
     let table = [
         (ConsumerKey::Group, "0003000167"),
         (ConsumerKey::Topics, "0004000167"),
@@ -64,7 +64,7 @@ fn about_classic() -> About {
 }
 
 #[test]
-fn every_value_has_kafkas_bytes() {
+fn value_encodings_match_kafka() {
     let holding = Holding {
         epoch: 4,
         previous_epoch: 3,
@@ -115,7 +115,7 @@ fn every_value_has_kafkas_bytes() {
 }
 
 #[test]
-fn partitions_without_epochs_were_given_in_the_members() {
+fn missing_assignment_epochs_default_to_member_epoch() {
     let bytes = concat!(
         "0000000000040000000301",
         "020000000000000000000000000000000f020000000000",
@@ -128,21 +128,21 @@ fn partitions_without_epochs_were_given_in_the_members() {
     let Ok(ConsumerRecord::Current(holding)) =
         ConsumerRecord::decode(&ConsumerKey::Current(id()), &bytes)
     else {
-        panic!("it is a record")
+        panic!("expected a current assignment record")
     };
     assert_eq!(holding.assigned, epochs(15, &[(0, 4)]));
     assert_eq!(holding.revoking, epochs(15, &[(2, 4)]));
 }
 
 #[test]
-fn a_newer_version_is_refused() {
+fn unknown_value_version_is_rejected() {
     let read = ConsumerRecord::decode(&ConsumerKey::Group, &[0, 1, 0, 0, 0, 1, 0]);
     assert_eq!(read, Err(crate::codec::RecordFault::UnknownVersion(1)));
 }
 
 proptest! {
     #[test]
-    fn no_bytes_panic_the_readers(bytes in prop::collection::vec(any::<u8>(), 0..120)) {
+    fn decode_does_not_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..120)) {
         let mut key = bytes.clone();
         for kind in [3, 4, 5, 6, 7, 8, 16] {
             key.splice(0..2.min(key.len()), [0, kind]);

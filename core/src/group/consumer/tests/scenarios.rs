@@ -1,11 +1,11 @@
-//! Members come, move to their assignment, and go.
+//! Scenarios in which members join, reconcile their assignments and leave.
 
 use super::*;
 use crate::config::Assignors;
 use crate::group::OwnSettings;
 
 #[test]
-fn the_first_member_has_everything_at_once() {
+fn first_member_gets_all_partitions_immediately() {
     let mut world = World::new();
     let beat = world.beat(&joining("m", &["a", "b"])).unwrap();
     assert_eq!((beat.epoch, beat.interval_ms), (2, 5_000));
@@ -18,14 +18,14 @@ fn the_first_member_has_everything_at_once() {
 }
 
 #[test]
-fn partitions_are_let_go_of_before_they_are_given() {
+fn partitions_are_revoked_before_reassignment() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     let joined = world.beat(&joining("m2", &["a"])).unwrap();
-    assert_eq!(joined.assignment, Some(Partitions::new()), "m1 still has everything");
+    assert_eq!(joined.assignment, Some(Partitions::new()), "m1 still owns all partitions");
     assert_eq!(world.consumer().state(), ConsumerState::Reconciling);
     let told = world.keep("m1").unwrap();
-    assert_eq!(told.epoch, 2, "it stays in its epoch until it has let go");
+    assert_eq!(told.epoch, 2, "the member keeps its epoch until it has revoked");
     assert_eq!(told.assignment.unwrap()[&topic_id("a")].len(), 2);
     assert!(world.assigned("m2").is_empty());
     assert_eq!(world.confirm("m1").unwrap().epoch, 3);
@@ -35,7 +35,7 @@ fn partitions_are_let_go_of_before_they_are_given() {
 }
 
 #[test]
-fn a_member_that_does_not_let_go_in_time_is_out() {
+fn member_is_removed_on_rebalance_timeout() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     world.join("m2", &["a"]);
@@ -53,7 +53,7 @@ fn a_member_that_does_not_let_go_in_time_is_out() {
 }
 
 #[test]
-fn a_silent_member_is_out_after_its_session() {
+fn member_is_removed_on_session_timeout() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     world.join("m2", &["a"]);
@@ -65,11 +65,11 @@ fn a_silent_member_is_out_after_its_session() {
     assert_eq!(world.assigned("m2").len(), 4);
     world.later(46_000);
     assert_eq!(world.consumer().state(), ConsumerState::Empty);
-    assert_eq!(world.groups.next_timeout(), None, "nobody is left to be late");
+    assert_eq!(world.groups.next_timeout(), None, "an empty group has no timers");
 }
 
 #[test]
-fn who_leaves_is_answered_in_its_words_and_the_others_go_on() {
+fn leave_echoes_epoch_and_reassigns_partitions() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     world.join("m2", &["a"]);
@@ -83,7 +83,7 @@ fn who_leaves_is_answered_in_its_words_and_the_others_go_on() {
 }
 
 #[test]
-fn a_stranger_leaves_nothing_and_a_static_member_leaves_for_good_or_to_return() {
+fn unknown_member_cannot_leave_and_static_member_can_leave_temporarily() {
     let mut world = World::new();
     world.join("m", &["a"]);
     world.beat(&by_instance("i", joining("s", &["a"]))).unwrap();
@@ -99,7 +99,7 @@ fn a_stranger_leaves_nothing_and_a_static_member_leaves_for_good_or_to_return() 
 }
 
 #[test]
-fn what_a_member_has_and_is_to_have_is_described_by_name() {
+fn describe_returns_assignment_and_target_with_topic_names() {
     let mut world = World::new();
     world.join("m", &["a"]);
     world.keep("m").unwrap();
@@ -110,11 +110,11 @@ fn what_a_member_has_and_is_to_have_is_described_by_name() {
     assert!(!described.is_classic && world.groups.has_consumer_group("g"));
     assert!(!world.groups.has_consumer_group("other"));
     let about = world.consumer().members["m"].about.clone();
-    assert_eq!(about.rebalance_timeout_ms, REBALANCE_MS, "a heartbeat that says none changes none");
+    assert_eq!(about.rebalance_timeout_ms, REBALANCE_MS, "-1 leaves the timeout unchanged");
 }
 
 #[test]
-fn a_static_member_that_comes_back_has_what_it_had() {
+fn returning_static_member_keeps_assignment() {
     let mut world = World::new();
     world.beat(&by_instance("i", joining("m1", &["a"]))).unwrap();
     world.join("m2", &["a"]);
@@ -127,14 +127,14 @@ fn a_static_member_that_comes_back_has_what_it_had() {
     let epoch = world.consumer().epoch;
     world.beat(&by_instance("i", beating("m1", -2))).unwrap();
     let back = world.beat(&by_instance("i", joining("m3", &["a"]))).unwrap();
-    assert_eq!((back.epoch, world.consumer().epoch), (epoch, epoch), "nobody else notices");
+    assert_eq!((back.epoch, world.consumer().epoch), (epoch, epoch), "the epoch is unchanged");
     assert_eq!(world.assigned("m3"), had);
     let fenced = world.beat(&by_instance("i", beating("m1", epoch)));
     assert_eq!(fenced, Err(GroupError::FencedInstance));
 }
 
 #[test]
-fn a_static_member_that_does_not_come_back_is_out_after_its_session() {
+fn static_member_that_does_not_return_is_removed_on_session_timeout() {
     let mut world = World::new();
     world.beat(&by_instance("i", joining("m1", &["a"]))).unwrap();
     world.beat(&by_instance("i", beating("m1", -2))).unwrap();
@@ -143,7 +143,7 @@ fn a_static_member_that_does_not_come_back_is_out_after_its_session() {
 }
 
 #[test]
-fn topics_that_come_and_grow_are_assigned_and_those_that_go_are_not() {
+fn assignment_follows_topic_creation_expansion_and_deletion() {
     let mut world = World::new();
     world.join("m", &["a", "c"]);
     world.topic("c", 1);
@@ -159,7 +159,7 @@ fn topics_that_come_and_grow_are_assigned_and_those_that_go_are_not() {
 }
 
 #[test]
-fn assignments_keep_their_distance() {
+fn assignment_interval_delays_next_target_assignment() {
     let mut world = World::with(|config| config.consumer.assignment_interval_ms = 1_000);
     world.join("m1", &["a"]);
     world.join("m2", &["a"]);
@@ -173,7 +173,7 @@ fn assignments_keep_their_distance() {
 }
 
 #[test]
-fn the_members_vote_for_the_assignor() {
+fn assignor_preferred_by_most_members_is_used() {
     let mut world = World::new();
     let range = |member| ConsumerHeartbeat {
         assignor: Some(Arc::from("range")),
@@ -188,7 +188,7 @@ fn the_members_vote_for_the_assignor() {
 }
 
 #[test]
-fn only_the_assignors_of_the_settings_are_there_and_the_first_is_the_default() {
+fn only_configured_assignors_are_accepted_and_first_is_default() {
     let mut world = World::with(|config| config.consumer.assignors = Assignors::Range);
     world.join("m1", &["a"]);
     assert_eq!(&*world.groups.describe_consumer("g").unwrap().assignor, "range");
@@ -201,13 +201,13 @@ fn by(member: &str, regex: &str) -> ConsumerHeartbeat {
     ConsumerHeartbeat { topics: None, regex: Some(Arc::from(regex)), ..joining(member, &[]) }
 }
 
-/// When the patterns of the group were matched last, in ms of the wall clock.
+/// Returns the wall-clock time at which each of the group's patterns was last resolved, in ms.
 fn matched_at(world: &World) -> Vec<i64> {
     world.consumer().regexes.values().map(|one| one.at_ms).collect()
 }
 
 #[test]
-fn patterns_are_matched_again_for_what_is_new_and_no_more_often_than_that() {
+fn regexes_are_refreshed_only_for_new_topics_or_patterns() {
     let mut world = World::new();
     world.beat(&by("m", "a")).unwrap();
     let first = world.now.wall_ms;
@@ -216,24 +216,24 @@ fn patterns_are_matched_again_for_what_is_new_and_no_more_often_than_that() {
         world.later(12_000);
         world.keep("m").unwrap();
     }
-    assert_eq!(matched_at(&world), [first], "nothing is new");
+    assert_eq!(matched_at(&world), [first], "no new topic or pattern");
     world.topic("c", 1);
     world.keep("m").unwrap();
     let second = world.now.wall_ms;
-    assert_eq!(matched_at(&world), [second], "a topic is");
+    assert_eq!(matched_at(&world), [second], "a topic was created");
     world.later(9_000);
     world.beat(&by("m2", "b")).unwrap();
-    assert_eq!(matched_at(&world), [second], "it was done a moment ago");
+    assert_eq!(matched_at(&world), [second], "within the minimum refresh interval");
     world.later(1_001);
     world.keep("m").unwrap();
-    assert_eq!(matched_at(&world), [world.now.wall_ms; 2], "a pattern is");
+    assert_eq!(matched_at(&world), [world.now.wall_ms; 2], "a pattern was added");
     world.keep("m2").unwrap();
     world.keep("m2").unwrap();
     assert_eq!(world.assigned("m2"), [("b", 0), ("b", 1)]);
 }
 
 #[test]
-fn matching_that_finds_the_same_topics_is_no_reason_to_assign_anew() {
+fn regex_refresh_with_same_topics_does_not_bump_epoch() {
     let mut world = World::new();
     world.beat(&by("m", "a|x.*")).unwrap();
     world.keep("m").unwrap();
@@ -246,17 +246,17 @@ fn matching_that_finds_the_same_topics_is_no_reason_to_assign_anew() {
 }
 
 #[test]
-fn a_pattern_that_another_member_had_matched_is_known_at_once() {
+fn already_resolved_regex_applies_to_new_member_immediately() {
     let mut world = World::new();
     world.beat(&by("m1", "a")).unwrap();
     world.keep("m1").unwrap();
     let joined = world.beat(&by("m2", "a")).unwrap();
     assert_eq!(joined.epoch, world.consumer().epoch);
-    assert_eq!(world.consumer().target(&Arc::from("m2")).len(), 1, "it has a target already");
+    assert_eq!(world.consumer().target(&Arc::from("m2")).len(), 1, "m2 already has a target");
 }
 
 #[test]
-fn a_pattern_goes_with_the_last_member_that_has_it() {
+fn resolved_regex_is_deleted_with_its_last_subscriber() {
     let mut world = World::new();
     world.join("named", &["a"]);
     world.beat(&by("m1", "b")).unwrap();
@@ -268,7 +268,7 @@ fn a_pattern_goes_with_the_last_member_that_has_it() {
 }
 
 #[test]
-fn a_heartbeat_without_news_writes_nothing() {
+fn unchanged_heartbeat_writes_no_records() {
     let mut world = World::new();
     world.join("m", &["a"]);
     world.beat(&by("p", "b")).unwrap();
@@ -285,7 +285,7 @@ fn a_heartbeat_without_news_writes_nothing() {
 }
 
 #[test]
-fn a_heartbeat_that_says_everything_is_answered_with_everything() {
+fn full_heartbeat_gets_full_response() {
     let mut world = World::new();
     world.join("m", &["a"]);
     let owned = Some(vec![(topic_id("a"), vec![0, 1, 2, 3])]);
@@ -302,7 +302,7 @@ fn a_heartbeat_that_says_everything_is_answered_with_everything() {
 }
 
 #[test]
-fn a_regular_expression_takes_in_topics_as_they_are_created() {
+fn regex_subscription_picks_up_new_topics() {
     let mut world = World::new();
     assert_eq!(world.beat(&by("m", "a)(b")), Err(GroupError::InvalidRegularExpression));
     world.beat(&by("m", "a|c")).unwrap();
@@ -310,7 +310,7 @@ fn a_regular_expression_takes_in_topics_as_they_are_created() {
     assert_eq!(world.assigned("m").len(), 4);
     world.topic("c", 2);
     world.keep("m").unwrap();
-    assert_eq!(world.assigned("m").len(), 4, "topics were matched a moment ago");
+    assert_eq!(world.assigned("m").len(), 4, "within the minimum refresh interval");
     world.later(10_001);
     world.keep("m").unwrap();
     world.keep("m").unwrap();
@@ -327,7 +327,7 @@ fn a_regular_expression_takes_in_topics_as_they_are_created() {
 }
 
 #[test]
-fn a_full_group_takes_nobody_but_those_it_knows() {
+fn full_group_accepts_only_existing_members() {
     let mut world = World::with(|config| config.consumer.members_max = 1);
     world.join("m1", &["a"]);
     assert_eq!(world.beat(&joining("m2", &["a"])), Err(GroupError::MaxSizeReached));
@@ -335,17 +335,17 @@ fn a_full_group_takes_nobody_but_those_it_knows() {
 }
 
 #[test]
-fn a_member_of_version_0_is_given_an_id() {
+fn coordinator_generates_member_id_for_version_0() {
     let mut world = World::new();
     let beat = ConsumerHeartbeat { version: 0, ..joining("", &["a"]) };
     let given = world.beat(&beat).unwrap();
-    assert_eq!(given.member.len(), 22, "a uuid in base64: {}", given.member);
+    assert_eq!(given.member.len(), 22, "expected a base64 UUID: {}", given.member);
     let again = ConsumerHeartbeat { version: 0, ..beating(&given.member, given.epoch) };
     world.beat(&again).unwrap();
 }
 
 #[test]
-fn a_lost_answer_is_given_again_and_a_zombie_is_fenced() {
+fn previous_epoch_is_accepted_after_lost_response_and_zombie_is_fenced() {
     let mut world = World::new();
     world.join("m1", &["a"]);
     world.join("m2", &["a"]);
@@ -355,22 +355,22 @@ fn a_lost_answer_is_given_again_and_a_zombie_is_fenced() {
         owned: Some(vec![(topic_id("a"), partitions.to_vec())]),
         ..beating("m1", epoch)
     };
-    assert_eq!(world.beat(&all(2, &[0, 1])).unwrap().epoch, 3, "the answer was lost");
+    assert_eq!(world.beat(&all(2, &[0, 1])).unwrap().epoch, 3, "the response was lost");
     assert_eq!(world.beat(&all(2, &[0, 3])), Err(GroupError::FencedMemberEpoch));
-    assert_eq!(world.beat(&all(1, &[0, 1])), Err(GroupError::FencedMemberEpoch), "older still");
+    assert_eq!(world.beat(&all(1, &[0, 1])), Err(GroupError::FencedMemberEpoch), "epoch too old");
     assert_eq!(world.beat(&beating("m1", 2)), Err(GroupError::FencedMemberEpoch));
     assert_eq!(world.beat(&beating("m1", 4)), Err(GroupError::FencedMemberEpoch));
 }
 
 #[test]
-fn deleting_takes_an_empty_group_with_all_its_records() {
+fn delete_removes_empty_group_and_all_its_records() {
     let mut world = World::new();
     world.join("m", &["a"]);
     let delete = |world: &mut World| {
         let to = world.ask(|groups, now, to| groups.delete_group(now, to, &group()));
         match world.answers.remove(&to) {
             Some(GroupReply::Deleted(_, result)) => result,
-            other => panic!("not {other:?}"),
+            other => panic!("expected a DeleteGroups response, got {other:?}"),
         }
     };
     assert_eq!(delete(&mut world), Err(GroupError::NonEmptyGroup));
@@ -382,7 +382,7 @@ fn deleting_takes_an_empty_group_with_all_its_records() {
 }
 
 #[test]
-fn a_group_with_settings_of_its_own_goes_by_them() {
+fn group_config_overrides_broker_defaults() {
     let mut world = World::new();
     let own = OwnSettings {
         session_timeout_ms: Some(50_000),

@@ -1,8 +1,8 @@
-//! Every state of a member against everything it can say.
+//! Tests every kind of heartbeat against every member state.
 
 use super::*;
 
-/// Brings member "m" of instance "i" into a state, beside a second one.
+/// Creates a group with a second member and with member "m" (instance "i") in the given state.
 fn in_state(state: &str) -> World {
     let mut world = World::new();
     if state == "unknown group" {
@@ -30,13 +30,14 @@ fn in_state(state: &str) -> World {
         "left to return" => {
             world.beat(&by_instance("i", beating("m", -2))).unwrap();
         }
-        _ => panic!("{state} is no state"),
+        _ => panic!("unknown state {state}"),
     }
     world
 }
 
-/// What a member is answered, in order: it joins; joins under another id; says its epoch, a later
-/// one, an earlier one; says its epoch under another id; leaves; leaves to return.
+/// The expected results, in order, of: a join; a join under another member id; a heartbeat with the
+/// current epoch, a later one and an earlier one; the current epoch under another member id; a
+/// leave; a temporary leave.
 type Answers = [Result<(), GroupError>; 8];
 
 fn asked(its_epoch: i32) -> [ConsumerHeartbeat; 8] {
@@ -52,14 +53,15 @@ fn asked(its_epoch: i32) -> [ConsumerHeartbeat; 8] {
     ]
 }
 
-/// Of nobody: it may join, and that is all.
+/// Returns the results for an unknown member, which can only join.
 fn unknown(error: GroupError) -> Answers {
     let mut answers = [Err(error); 8];
     answers[..2].fill(Ok(()));
     answers
 }
 
-/// Of a member: `joins` when it joins anew, `its_epoch` when it says its own.
+/// Returns the results for a known member: `joins` for a join, and `its_epoch` for a heartbeat with
+/// its own epoch.
 fn known(joins: Result<(), GroupError>, its_epoch: Result<(), GroupError>) -> Answers {
     let fenced = Err(GroupError::FencedMemberEpoch);
     let other = Err(GroupError::FencedInstance);
@@ -67,7 +69,7 @@ fn known(joins: Result<(), GroupError>, its_epoch: Result<(), GroupError>) -> An
 }
 
 #[test]
-fn a_member_in_every_state_says_everything() {
+fn heartbeat_results_in_every_member_state() {
     use GroupError::{FencedMemberEpoch, GroupIdNotFound, UnknownMember, UnreleasedInstance};
     let here = known(Err(UnreleasedInstance), Ok(()));
     let table: [(&str, Answers); 6] = [
@@ -76,7 +78,7 @@ fn a_member_in_every_state_says_everything() {
         ("unreleased", here),
         ("stable", here),
         ("unrevoked", here),
-        // Its epoch is -2: any other is ahead of it.
+        // The member's epoch is -2, so any other epoch is ahead of it.
         ("left to return", known(Ok(()), Err(FencedMemberEpoch))),
     ];
     for (state, expected) in table {
@@ -89,14 +91,18 @@ fn a_member_in_every_state_says_everything() {
             let mut world = world.clone();
             let answer = world.beat(&by_instance("i", asked.clone()));
             let (member, epoch) = (&asked.member, asked.epoch);
-            assert_eq!(answer.map(|_| ()), expected, "{state}: {member} says {epoch}");
+            assert_eq!(
+                answer.map(|_| ()),
+                expected,
+                "{state}: heartbeat from {member} with epoch {epoch}"
+            );
             world.check_recovery();
         }
     }
 }
 
 #[test]
-fn what_is_no_request_is_refused_before_anything_else() {
+fn invalid_heartbeat_is_rejected_without_writing_records() {
     let bad = |change: fn(&mut ConsumerHeartbeat)| {
         let mut beat = joining("m", &["a"]);
         change(&mut beat);

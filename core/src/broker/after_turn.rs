@@ -1,4 +1,4 @@
-//! What waits for an append to be persisted.
+//! Actions that wait for an append to be persisted.
 
 use alloc::vec::Vec;
 
@@ -9,33 +9,36 @@ use crate::io::RequestId;
 use crate::types::{Marker, Offset, PartitionId};
 use crate::{group, txn};
 
-/// Runs when its turn is persisted, in the order of the appends; or fails with its turn.
+/// An action that runs, in append order, when its turn is persisted, and fails if the turn fails.
 #[derive(Clone, Debug)]
 pub(crate) enum AfterTurn {
-    /// The high watermark of a partition passes an append. First of what waits for an append.
+    /// Advances the high watermark of a partition past an append. Precedes every other action for
+    /// that append.
     HighWatermark { partition: PartitionId, last_offset: Offset },
-    /// A part of a request is on disk.
+    /// Completes one part of a request.
     Part { request: RequestId, part: usize, partition: PartitionId },
-    /// A record of the transaction log is on disk: memory may follow.
+    /// Lets the transaction coordinator apply a transaction log record to its in-memory state.
     TxnLog { append: txn::AppendId, key: Bytes, partition: PartitionId },
-    /// Records of the offsets log are on disk: memory may follow.
+    /// Lets the group coordinator apply offsets log records to its in-memory state.
     GroupLog { append: group::AppendId, base_offset: Offset, partition: PartitionId },
-    /// Records of the metadata log are on disk: the image may follow.
+    /// Applies metadata log records to the metadata image.
     Metadata { records: Vec<Bytes>, base_offset: Offset },
-    /// A change of settings or partition counts is on disk; behind its `Metadata`.
+    /// Completes a change to configs or partition counts. Follows the `Metadata` action of the
+    /// change.
     Change,
-    /// A marker is on disk.
+    /// Reports that a marker has been written.
     Marker { partition: PartitionId, marker: Marker, reply: MarkerReply },
-    /// A new log exists on disk.
+    /// Completes the creation of a log.
     LogCreated { partition: PartitionId },
-    /// A log's new start is on disk.
+    /// Applies a new log start offset.
     LogStart { partition: PartitionId, offset: Offset },
-    /// A piece of a log that this member is to lead is on disk.
+    /// Continues loading a log that this broker is about to lead, after a chunk of it has been
+    /// written.
     Import { partition: PartitionId, epoch: i32 },
 }
 
 impl AfterTurn {
-    /// The partition that has to be led here for this to come true.
+    /// Returns the partition that this broker must still lead for the action to succeed.
     pub(crate) const fn partition(&self) -> Option<PartitionId> {
         match self {
             Self::HighWatermark { partition, .. }
@@ -50,11 +53,11 @@ impl AfterTurn {
     }
 }
 
-/// Why what waited does not come true.
+/// The reason why an action that waited for persistence failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The disk refused it.
+    /// The write to disk failed.
     Storage,
-    /// This node leads the partition no longer.
+    /// This broker no longer leads the partition.
     Lost,
 }

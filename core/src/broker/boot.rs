@@ -1,11 +1,17 @@
-//! From files to serving: the metadata log, the other logs, this life's number, the coordinators.
+//! Broker startup and shutdown.
 //!
-//! Order of a boot: the store recovers logs (metadata first) → the metadata records are read into
-//! the image → the partitions are rebuilt, a checkpoint lets go of the old journal → a record with
-//! this boot's number is persisted, which raises every leader and coordinator epoch → internal
-//! logs are opened and their coordinators load → client logs are opened, a few with each input, so
-//! that a start with many logs answers early. A coordinator may therefore be ready before a
-//! partition it wants to send markers to: such a partition is not gone, it is asked again.
+//! Startup proceeds in this order:
+//!
+//! 1. The store recovers the logs, the metadata log first.
+//! 2. The metadata records are replayed into the image.
+//! 3. The partitions are rebuilt, and a checkpoint releases the old journal.
+//! 4. A record with this boot's number is persisted, which bumps every leader and coordinator
+//!    epoch.
+//! 5. Internal logs are opened and their coordinators load.
+//! 6. Client logs are opened, a few per input, so that a broker with many logs responds early.
+//!
+//! A coordinator may therefore be ready before a partition that it has to send markers to. Such a
+//! partition is not treated as deleted; the marker is retried.
 
 use alloc::collections::BTreeMap;
 
@@ -19,9 +25,10 @@ use crate::types::{
     CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition,
 };
 
-/// How long after a failure the creation of a log is tried again, in ms.
+/// The delay before a failed log creation is retried, in ms.
 const CREATE_LOG_RETRY_MS: u64 = 1_000;
-/// How long after a folder began to move aside its name is asked for again, in ms.
+/// The delay before checking again whether a directory that is being renamed aside has freed its
+/// name, in ms.
 const SET_ASIDE_MS: u64 = 5;
 
 impl<L: Listener> Broker<L> {
@@ -35,7 +42,7 @@ impl<L: Listener> Broker<L> {
     }
 
     pub(super) fn log_recovered(&mut self, log: RecoveredLog) {
-        // A member has the metadata from outside.
+        // A clustered broker receives its metadata from the cluster.
         if log.id != PartitionId::METADATA || self.cluster.is_some() {
             return self.boot.recovered.push_back(log);
         }
@@ -46,8 +53,8 @@ impl<L: Listener> Broker<L> {
         self.load_on(Loading::Metadata, log.id, log.log_start);
     }
 
-    /// Tells the store which logs are ours, as soon as the metadata can say it. When that is damaged or
-    /// lost nobody can: then the files stay as they are.
+    /// Tells the store which logs belong to this broker, as soon as the metadata is available. If
+    /// the metadata is damaged or lost, ownership is unknown and the files are left untouched.
     pub(super) fn judge_logs(&mut self) {
         let is_coming = self.partitions.contains_key(&PartitionId::METADATA);
         if self.boot.unjudged && (self.boot.metadata_read || !is_coming) {
@@ -57,12 +64,13 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// All logs were recovered. A directory without a metadata log is a new one.
+    /// Handles the end of log recovery. A data directory without a metadata log is treated as new.
     pub(super) fn recovered(&mut self) {
         self.boot.store_recovered = true;
         if !self.partitions.contains_key(&PartitionId::METADATA) {
-            // A damaged metadata log is not a missing one: taken for a new directory, all topics
-            // would be strays and go. The store has told the operator; nothing is served.
+            // A damaged metadata log must not be treated as missing: in a new directory all topics
+            // would be strays and be deleted. The store has already reported the error, and the
+            // broker serves nothing.
             if self.store.holds(PartitionId::METADATA) && self.cluster.is_none() {
                 return;
             }
@@ -71,8 +79,8 @@ impl<L: Listener> Broker<L> {
         self.prepare_logs();
     }
 
-    /// Rebuilds the partitions once the logs and the metadata are there, and writes this boot's
-    /// record.
+    /// Rebuilds the partitions once the logs are recovered and the metadata is loaded, then writes
+    /// the boot record.
     pub(super) fn prepare_logs(&mut self) {
         if !self.boot.metadata_read || !self.boot.store_recovered || self.boot.prepared {
             return;
@@ -81,7 +89,8 @@ impl<L: Listener> Broker<L> {
         self.phase = Phase::Booting;
         let epoch = self.meta.leader_epoch();
         let now_ms = self.now.wall_ms;
-        // A member leads what it is told to, with the log that comes with it.
+        // A clustered broker leads only the partitions assigned to it, and receives their logs with
+        // the assignment.
         let (meta, is_alone) = (&self.meta, self.cluster.is_none());
         let is_ours = |id| is_alone && (id == PartitionId::METADATA || meta.has_partition(id));
         self.store.judge_strangers(is_ours);
@@ -98,8 +107,8 @@ impl<L: Listener> Broker<L> {
             let (segment_bytes, segment_ms) = self.segment_limits(&config);
             self.store.set_segment_limits(log.id, segment_bytes, segment_ms);
             let mut partition = Partition::recover(log.id, topic, config, epoch, &log, now_ms);
-            // What the transaction index on disk lacks: before a checkpoint takes a snapshot
-            // behind which nobody will look for it again.
+            // Add the entries that the on-disk transaction index lacks. This must precede the next
+            // checkpoint, because recovery does not scan the log before a checkpoint's snapshot.
             for aborted in partition.drain_new_aborted() {
                 self.store.record_aborted(log.id, &aborted);
             }
@@ -116,16 +125,16 @@ impl<L: Listener> Broker<L> {
         self.write_boot_record();
     }
 
-    /// Writes this boot's record, unless it is on disk.
+    /// Writes the boot record, unless it is already persisted.
     pub(super) fn write_boot_record(&mut self) {
         if self.is_booted() || !self.boot.prepared {
             return;
         }
-        // Its epochs come from outside.
+        // A clustered broker receives its epochs from the cluster.
         if let Some(cluster) = &self.cluster {
             if cluster.has_metadata() {
                 self.booted();
-                // Of those who came before, some wait for that.
+                // Some requests that arrived earlier are waiting for the boot to complete.
                 L::notify(self, Notice::MetadataChanged);
             }
             return;
@@ -135,13 +144,14 @@ impl<L: Listener> Broker<L> {
         }
         let records = self.meta.plan_boot();
         if self.append_metadata(records).is_err() {
-            self.fault("the boot record could not be appended".into());
+            self.fault("failed to append the boot record to the metadata log".into());
         }
     }
 
-    /// The metadata log of a new directory, in the turn of the first boot's record: a record without
-    /// its log would be lost with the next start, and every topic with it. When that turn fails,
-    /// the next attempt creates it again. `false` when its folder is not free yet.
+    /// Creates the metadata log of a new data directory, in the same turn as the first boot record.
+    /// A record without its log would be lost at the next start, along with every topic. If the
+    /// turn fails, the next attempt creates the log again. Returns `false` if the log's directory
+    /// name is not yet free.
     fn create_metadata_log(&mut self) -> bool {
         if self.store.holds(PartitionId::METADATA) {
             return true;
@@ -157,8 +167,9 @@ impl<L: Listener> Broker<L> {
         true
     }
 
-    /// A metadata record could not be written. While booting that was the boot's own: a full disk
-    /// at the start must not keep the node from serving when there is room again.
+    /// Handles a failed metadata write. During startup this was the boot record, so it is retried:
+    /// a disk that is full at startup must not prevent the broker from serving once space is
+    /// available.
     pub(super) fn boot_record_failed(&mut self) {
         if self.phase == Phase::Booting {
             mark!(BootRecordRetried);
@@ -166,7 +177,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// This life's number is on disk: epochs are above all that was written before.
+    /// Completes startup once the boot record is persisted. Epochs are now higher than any written
+    /// before.
     pub(super) fn booted(&mut self) {
         if core::mem::replace(&mut self.boot.booted, true) {
             return;
@@ -190,12 +202,13 @@ impl<L: Listener> Broker<L> {
         self.plan_cleaning(false);
     }
 
-    /// A folder of a topic that the metadata does not have: its deletion was persisted, the
-    /// removal of its files was not.
+    /// Deletes the logs of topics that are not in the metadata: the deletion was persisted but the
+    /// removal of the files was not.
     fn drop_stray_logs(&mut self) {
         let unopened = core::mem::take(&mut self.boot.unopened);
         for id in unopened {
-            // A member leads what it is told to, with the log that comes with it.
+            // A clustered broker leads only the partitions assigned to it, and receives their logs
+            // with the assignment.
             if self.cluster.is_none() && self.meta.has_partition(id) {
                 self.boot.unopened.push_back(id);
             } else {
@@ -206,7 +219,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// A topic whose creation was persisted, but not the logs that follow from it.
+    /// Creates the missing logs of topics whose creation was persisted.
     pub(super) fn create_missing_logs(&mut self) {
         if self.cluster.is_some() {
             return;
@@ -219,7 +232,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The turn that was to create a log failed: the partition is not here until that works.
+    /// Handles the failure of a turn that created a log. The partition is unavailable until a retry
+    /// succeeds.
     pub(super) fn log_not_created(&mut self, id: PartitionId) {
         mark!(LogCreationFailed);
         if let Some(partition) = self.partitions.remove(&id) {
@@ -228,7 +242,8 @@ impl<L: Listener> Broker<L> {
         self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), Timer::CreateLogs);
     }
 
-    /// A folder that is in the way of a new log began to move aside.
+    /// Schedules another attempt to create a log whose directory name is still taken by a directory
+    /// that is being renamed aside.
     pub(super) fn create_log_when_free(&mut self) {
         self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), Timer::CreateLogs);
     }
@@ -245,7 +260,7 @@ impl<L: Listener> Broker<L> {
         self.boot.booted
     }
 
-    /// Whether the logs of clients that were found at the start are open.
+    /// Returns whether all client logs found at startup are open.
     pub(crate) fn has_opened_logs(&self) -> bool {
         self.boot.booted && self.boot.unopened.is_empty()
     }
@@ -274,12 +289,13 @@ impl<L: Listener> Broker<L> {
         self.open(partition, epoch);
     }
 
-    /// A partition is led here from now on, and so is the coordinator that lives on it.
+    /// Starts leading a partition, and loads the coordinator that it backs, if any.
     pub(super) fn open(&mut self, mut partition: Partition, epoch: i32) {
         partition.lead(epoch);
         let (id, topic) = (partition.id(), partition.topic().clone());
         let start = partition.log_start();
-        // What is still read for an earlier time as its leader must not get into this one.
+        // Discard reads that are pending from an earlier leader epoch, so that they do not affect
+        // this one.
         self.loads.retain(|_, load| load.partition != id);
         self.partitions.insert(id, partition);
         self.tell_beginnings(id);
@@ -297,8 +313,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// A clean stop: a last checkpoint. Before the boot is complete there is nothing that the
-    /// journal does not hold already.
+    /// Begins a clean shutdown with a final checkpoint. Before startup completes, the journal
+    /// already holds everything, so no checkpoint is needed.
     pub(crate) fn stop(&mut self) {
         if !self.boot.booted {
             return self.stopped();
@@ -312,7 +328,7 @@ impl<L: Listener> Broker<L> {
         self.output(Output::Stopped);
     }
 
-    /// Lets the store begin a checkpoint, once there are partitions to describe.
+    /// Begins a checkpoint, or defers it until the partitions have been rebuilt.
     pub(super) fn checkpoint(&mut self) {
         if !self.boot.prepared {
             self.boot.wants_checkpoint = true;
@@ -321,8 +337,8 @@ impl<L: Listener> Broker<L> {
         self.store.begin_checkpoint();
     }
 
-    /// Hands the store what a checkpoint needs of a partition: its producers, as of what is
-    /// persisted now.
+    /// Gives the store the producer snapshot of a partition for a checkpoint, as of the currently
+    /// persisted offset.
     pub(super) fn snapshot_for_checkpoint(&mut self, id: PartitionId) {
         let partition = self.partitions.get(&id).or_else(|| self.boot.rebuilt.get(&id));
         let snapshot = partition.map(|partition| LogSnapshot {

@@ -1,4 +1,4 @@
-//! Which log is cleaned next (Kafka's `LogCleanerManager`).
+//! Selects the next log to clean (Kafka's `LogCleanerManager`).
 
 use super::{Broker, Listener, Timer};
 use crate::clean::CleanPlan;
@@ -6,11 +6,12 @@ use crate::partition::{AbortedTxn, LogConfig, Partition};
 use crate::store::Cleanable;
 use crate::types::{Offset, PartitionId};
 
-/// Millionths.
+/// A ratio of 1, in parts per million.
 const ONE: u64 = 1_000_000;
 
 impl<L: Listener> Broker<L> {
-    /// The next look for a log to clean: at once after one was cleaned, as there may be more.
+    /// Schedules the next search for a log to clean. After a log was cleaned the search runs
+    /// immediately, because there may be more.
     pub(super) fn plan_cleaning(&mut self, at_once: bool) {
         if !self.config.log_cleaner_enable {
             return;
@@ -24,11 +25,11 @@ impl<L: Listener> Broker<L> {
         self.timers.set(at, Timer::Clean);
     }
 
-    /// Begins with the log that has the largest dirty part, if one has enough.
+    /// Starts cleaning the log with the highest dirty ratio, if any log is eligible.
     pub(super) fn clean_next(&mut self) {
         self.cleaning_at = None;
         self.retain_compacted();
-        // In a bucket the objects are compacted, and the segments are only copies.
+        // With a bucket, compaction rewrites the remote segments; local segments are only a cache.
         if !self.store.is_cleaning() && !self.is_in_bucket() {
             let best = self
                 .partitions
@@ -42,7 +43,8 @@ impl<L: Listener> Broker<L> {
         self.plan_cleaning(false);
     }
 
-    /// What part of a compacted log is dirty, in millionths; `None` when it is not to be cleaned.
+    /// Returns the dirty ratio of a compacted log in parts per million, or `None` if it is not
+    /// eligible for cleaning.
     fn how_dirty(&self, partition: &Partition) -> Option<(u64, PartitionId, Cleanable)> {
         let config = partition.config();
         let old_ms = match config.min_compaction_lag_ms {
@@ -89,7 +91,8 @@ impl<L: Listener> Broker<L> {
     }
 }
 
-/// The dirty part in millionths, when it is more than the topic bears or has waited too long.
+/// Returns the dirty ratio in parts per million if it exceeds `min.cleanable.dirty.ratio` or the
+/// oldest dirty record is older than `max.compaction.lag.ms`.
 fn dirty_ppm(now_ms: i64, config: &LogConfig, found: &Cleanable) -> Option<u64> {
     let all = found.clean_bytes.saturating_add(found.dirty_bytes).max(1);
     let dirty = found.dirty_bytes.saturating_mul(ONE) / all;
@@ -106,9 +109,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_is_cleaned_when_enough_of_it_is_dirty_or_its_oldest_dirty_record_waits_too_long() {
+    fn log_is_cleaned_when_dirty_ratio_or_max_lag_is_exceeded() {
         const NO_LAG: i64 = i64::MAX;
-        // Clean and dirty bytes, the oldest dirty timestamp, the longest lag; at 10000 ms and 50 %.
+        // Clean bytes, dirty bytes, oldest dirty timestamp, maximum lag, expected result. The time
+        // is 10000 ms and the minimum dirty ratio is 50%.
         for (clean_bytes, dirty_bytes, dirty_since_ms, max_compaction_lag_ms, found) in [
             (50, 50, 0, NO_LAG, None),
             (49, 51, 0, NO_LAG, Some(510_000)),

@@ -1,5 +1,4 @@
-//! Settings that change while the broker runs: written one change at a time, and then handed to
-//! the machines.
+//! Dynamic configuration. Changes are written one at a time and then applied to the state machines.
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -16,7 +15,7 @@ use crate::partition::LogConfig;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicName};
 
 impl<L: Listener> Broker<L> {
-    /// A topic's settings as its partitions obey them.
+    /// Returns the effective log configuration of a topic.
     pub(crate) fn log_config(&self, topic: &TopicName) -> LogConfig {
         if topic.as_str() == METADATA_TOPIC {
             return metadata_log_config();
@@ -27,13 +26,14 @@ impl<L: Listener> Broker<L> {
             .unwrap_or_default()
     }
 
-    /// Whether a change of settings or partition counts is being written. The next one waits for
-    /// it: it is planned on what is persisted.
+    /// Returns whether a change to configs or partition counts is being written. The next change
+    /// must wait for it, because changes are planned against persisted state.
     pub(crate) const fn is_changing(&self) -> bool {
         self.changing
     }
 
-    /// Appends a change; its one part is decided when that is persisted, or has failed.
+    /// Appends a change. The request has a single part, which completes when the change is
+    /// persisted or fails.
     pub(crate) fn append_change(
         &mut self,
         request: RequestId,
@@ -52,11 +52,12 @@ impl<L: Listener> Broker<L> {
         L::notify(self, Notice::MetadataChanged);
     }
 
-    /// Whether these dynamic settings can be `set`, of this broker or of all, which has then `values`:
-    /// each is one that can change while it runs, and together with the rest they make sense.
+    /// Validates a dynamic configuration update for this broker or for the cluster-wide default.
+    /// `set` holds the changed configs and `values` the resulting ones. Each changed config must be
+    /// dynamic, and the resulting configuration must be valid.
     ///
     /// # Errors
-    /// Why not, for people.
+    /// Returns a human-readable reason if the update is invalid.
     pub(crate) fn check_dynamic(
         &self,
         is_for_all: bool,
@@ -68,23 +69,24 @@ impl<L: Listener> Broker<L> {
         let mut config = self.static_config.clone();
         for (name, value) in values {
             match config.set(name, value) {
-                // An older release may have taken what this one does not.
+                // An older release may have accepted a value that this one rejects.
                 Err(error) if set.contains_key(name) => return Err(error.to_string()),
                 _ => {}
             }
         }
-        // What makes no sense already is no reason against a change: it may be what mends it.
+        // If the configuration is already invalid, do not reject the change: it may be part of the
+        // fix.
         let is_sound = self.config.validate().is_ok();
         config.validate().or_else(|error| if is_sound { Err(error.to_string()) } else { Ok(()) })
     }
 
-    /// The settings of a group changed: they hold from its next heartbeat on.
+    /// Applies the changed configs of a group. They take effect at its next heartbeat.
     pub(super) fn group_config_changed(&mut self, group: &Arc<str>) {
         let own = self.meta.own_settings(&self.config, group);
         self.group.settings_changed(group, own);
     }
 
-    /// The dynamic settings of the broker changed: from here on they hold, for its topics too.
+    /// Applies changed dynamic broker configs to the broker and to its topics.
     pub(super) fn broker_configs_changed(&mut self) {
         self.take_dynamic_configs();
         let names: Vec<TopicName> = self.meta.topics().map(|topic| topic.name.clone()).collect();
@@ -93,11 +95,12 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The dynamic settings of the broker, as the metadata has them, hold from here on.
+    /// Recomputes the effective configuration from the dynamic broker configs in the metadata
+    /// image.
     pub(super) fn take_dynamic_configs(&mut self) {
         let mut config = self.static_config.clone();
         for (name, value) in self.meta.dynamic_configs() {
-            // What a later version could set, this one leaves.
+            // Ignore configs that only a later release can set dynamically.
             if is_dynamic(name) {
                 let _ = config.set(name, value);
             }

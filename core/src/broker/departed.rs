@@ -1,4 +1,4 @@
-//! Logs that were deleted in this life, as far as the next log of the same name has to know them.
+//! Producer state of logs deleted since startup, kept for a recreated log of the same name.
 
 use alloc::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use super::{Broker, Listener};
 use crate::partition::{Beginnings, Partition};
 use crate::types::{PartitionId, TopicPartition};
 
-/// Logs and producers that are remembered together.
+/// The maximum combined number of logs and producers that are retained.
 const REMEMBERED_MAX: usize = 20_000;
 
-/// Where the producers of deleted logs may go on.
+/// The sequences at which the producers of deleted logs may continue.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Departed {
     logs: BTreeMap<TopicPartition, Beginnings>,
-    /// Logs and producers in it.
+    /// The number of logs plus the number of producers in `logs`.
     size: usize,
 }
 
@@ -24,7 +24,7 @@ impl Departed {
         self.remove(&topic);
         self.size += 1 + beginnings.producers();
         self.logs.insert(topic, beginnings);
-        // It does not matter which ones go: their successors behave as after a restart.
+        // Any entry may be evicted: the recreated log then behaves as it would after a restart.
         while self.size > REMEMBERED_MAX
             && let Some((_, forgotten)) = self.logs.pop_first()
         {
@@ -40,14 +40,14 @@ impl Departed {
 }
 
 impl<L: Listener> Broker<L> {
-    /// A log is deleted.
+    /// Records the producer state of a deleted log.
     pub(super) fn log_departed(&mut self, partition: Partition) {
         if !partition.topic().topic.is_internal() {
             self.departed.insert(partition);
         }
     }
 
-    /// Tells a log that never held a record where producers may begin in it.
+    /// Sets the initial sequences that producers may use in a log that has never held a record.
     pub(super) fn tell_beginnings(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         let departed = self.departed.remove(partition.topic());
@@ -63,7 +63,7 @@ mod tests {
     use crate::partition::LogConfig;
 
     #[test]
-    fn the_memory_of_deleted_logs_is_bounded() {
+    fn deleted_log_producer_state_is_bounded() {
         let mut departed = Departed::default();
         for n in 0..REMEMBERED_MAX + 5 {
             let topic = TopicPartition::new("t", i32::try_from(n).unwrap());

@@ -1,5 +1,5 @@
-//! The topics that the broker itself writes: what holds for their logs, and what the coordinators
-//! that live on two of them have to know.
+//! Internal topics: the limits of their logs, and the topic properties that the two coordinators
+//! need.
 
 use bytes::Bytes;
 
@@ -9,22 +9,22 @@ use crate::batch::BatchHeader;
 use crate::partition::{AppendError, LogConfig};
 use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-/// Kafka's `KafkaRaftClient.MAX_BATCH_SIZE_BYTES`: what one change of the metadata may come to.
+/// The maximum size of one metadata change (Kafka's `KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 const METADATA_BATCH_BYTES_MAX: i32 = 8 << 20;
 
 /// Kafka's `QuorumController.MAX_RECORDS_PER_USER_OP`.
 const METADATA_RECORDS_MAX: usize = 10_000;
-/// More than a record takes besides its value.
+/// An upper bound on the size of a record excluding its value.
 const RECORD_OVERHEAD_BYTES: usize = 32;
 
-/// The metadata log's own limits: those of topics are not its.
+/// Returns the configuration of the metadata log, to which topic limits do not apply.
 pub(super) fn metadata_log_config() -> LogConfig {
     LogConfig { max_message_bytes: METADATA_BATCH_BYTES_MAX, ..LogConfig::default() }
 }
 
 impl<L: Listener> Broker<L> {
-    /// Whether these records are more than one change of the metadata may come to. They stand or
-    /// fall together, so they have to fit into a turn, too.
+    /// Returns whether `records` exceed the limits for one metadata change. A change is atomic, so
+    /// it must also fit in one turn.
     pub(crate) fn is_too_large_a_change(&self, records: &[Bytes]) -> bool {
         let bytes: usize = records.iter().map(|record| record.len() + RECORD_OVERHEAD_BYTES).sum();
         let bytes_max = u64::from(METADATA_BATCH_BYTES_MAX.unsigned_abs());
@@ -32,8 +32,8 @@ impl<L: Listener> Broker<L> {
         records.len() > METADATA_RECORDS_MAX || (bytes + BatchHeader::LENGTH) as u64 > bytes_max
     }
 
-    /// Tells the coordinators what their topics are like, which are not always as the settings
-    /// would make them today.
+    /// Passes the partition count and batch size limit of each internal topic to its coordinator.
+    /// An existing topic may differ from what the current configuration would create.
     pub(super) fn internal_topics_changed(&mut self) {
         for name in [TRANSACTION_STATE_TOPIC, CONSUMER_OFFSETS_TOPIC] {
             let Some(topic) = self.meta.topic(name) else { continue };
@@ -51,8 +51,8 @@ impl<L: Listener> Broker<L> {
     }
 }
 
-/// Says that a log has no room for what the broker wanted to write. Whoever waits for it hears of
-/// it, but often nobody does. What is refused for its producer is that producer's affair.
+/// Logs that an internal append exceeded a limit of its log. A waiting request also gets the error,
+/// but often there is none. Errors that concern a producer's state are not logged.
 pub(super) fn log_refusal(topic: &str, refused: &Refused) {
     if let Refused::Partition(
         error @ (AppendError::MessageTooLarge { .. }
@@ -60,6 +60,6 @@ pub(super) fn log_refusal(topic: &str, refused: &Refused) {
         | AppendError::OffsetsExhausted),
     ) = refused
     {
-        tracing::warn!(topic, %error, "records of the broker's own were refused");
+        tracing::warn!(topic, %error, "append to an internal topic was rejected");
     }
 }

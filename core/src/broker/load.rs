@@ -1,4 +1,4 @@
-//! Reading a log from its start into what is kept of it: the metadata image, a coordinator.
+//! Replays a log from its start into the metadata image or a coordinator.
 
 use alloc::vec::Vec;
 
@@ -13,11 +13,12 @@ use crate::partition::Partition;
 use crate::store::{Batches, ReadOutcome, StorageError, Wanted};
 use crate::types::{Offset, PartitionId};
 
-/// Bytes of one read while a log is loaded.
+/// The size of each read while loading a log, in bytes.
 const LOAD_CHUNK_BYTES: u32 = 1 << 20;
 
 impl<L: Listener> Broker<L> {
-    /// Reads the next piece of a log that is being loaded, or ends the load at its end.
+    /// Reads the next chunk of a log that is being loaded, or finishes the load at the end of the
+    /// log.
     pub(super) fn load_on(&mut self, loading: Loading, id: PartitionId, next: Offset) {
         let mut next = next;
         loop {
@@ -28,7 +29,7 @@ impl<L: Listener> Broker<L> {
             match self.store.read(id, Wanted::all(next, end, LOAD_CHUNK_BYTES)) {
                 ReadOutcome::Ready(found) => match self.load_parts(loading, &found.parts) {
                     Some(after) if after > next => next = after,
-                    _ => return self.load_failed(loading, &"nothing can be read at its offset"),
+                    _ => return self.load_failed(loading, &"no valid batch at the next offset"),
                 },
                 ReadOutcome::Pending(read) => {
                     self.loads.insert(read, Load { into: loading, partition: id, next });
@@ -39,24 +40,24 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// A read of a log that is being loaded has ended.
+    /// Handles a completed read of a log that is being loaded.
     pub(super) fn load_read(&mut self, load: Load, result: Result<Batches, StorageError>) {
         let Load { into: loading, partition, next } = load;
-        // A member has given the partition up meanwhile.
+        // A clustered broker may have lost the partition while the read was in flight.
         if self.is_member() && !self.partitions.contains_key(&partition) {
             return;
         }
         match result {
             Ok(found) => match self.load_parts(loading, &found.parts) {
                 Some(after) if after > next => self.load_on(loading, partition, after),
-                _ => self.load_failed(loading, &"no batch at the load's offset"),
+                _ => self.load_failed(loading, &"no valid batch at the next offset"),
             },
             Err(error) => self.load_failed(loading, &error),
         }
     }
 
-    /// Takes the batches of one read; the offset after the last of them, or `None` when a record
-    /// cannot be read.
+    /// Replays the batches of one read. Returns the offset after the last batch, or `None` if a
+    /// record cannot be decoded.
     fn load_parts(&mut self, loading: Loading, parts: &[Bytes]) -> Option<Offset> {
         let mut after = None;
         for batch in batch::batches(batch::join(parts)) {
@@ -77,8 +78,8 @@ impl<L: Listener> Broker<L> {
         let base = batch.header().base_offset;
         let offset_of = |record: &Record| base + i64::from(record.offset_delta);
         let marker = batch::parse_marker(batch);
-        // A control batch holds nothing of a coordinator's: anybody may ask for a marker in any
-        // partition (WriteTxnMarkers), and only that of a producer's offsets means something.
+        // Control batches hold no coordinator state. Any client may write a marker to any partition
+        // (WriteTxnMarkers), and only markers in the offsets topic have an effect.
         let is_offsets = matches!(loading, Loading::Offsets(_));
         if batch.header().is_control() && !(is_offsets && marker.is_some()) {
             return Some(());
@@ -122,7 +123,7 @@ impl<L: Listener> Broker<L> {
                 self.tell_groups_all();
                 let level = self.meta.feature_level(crate::meta::TRANSACTION_VERSION);
                 self.txn.set_transaction_version(level);
-                // Logs take their settings as they are opened.
+                // Logs pick up their configs when they are opened.
                 self.take_dynamic_configs();
                 self.internal_topics_changed();
                 let groups: Vec<_> = self.meta.groups_with_configs().cloned().collect();
@@ -139,9 +140,10 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// A log cannot be read: its coordinator stays loading (clients retry), the operator is told.
+    /// Reports a log that cannot be read. Its coordinator stays in the loading state, so clients
+    /// retry.
     fn load_failed(&mut self, loading: Loading, error: &dyn core::fmt::Display) {
         mark!(LoadFailed);
-        self.fault(alloc::format!("{loading:?} could not be loaded: {error}"));
+        self.fault(alloc::format!("failed to load {loading:?}: {error}"));
     }
 }

@@ -1,7 +1,7 @@
-//! What the machines say to each other.
+//! Messages between the state machines.
 //!
-//! Each message is a turn of its own, so that a crash fits between any two; between nodes the
-//! same conversations are Kafka's inter-broker requests (AddPartitionsToTxn v4+,
+//! Each message is delivered in its own turn, so a crash can occur between any two. Between brokers
+//! the same messages are sent as Kafka's inter-broker requests (AddPartitionsToTxn v4+,
 //! WriteTxnMarkers).
 
 use alloc::string::String;
@@ -12,18 +12,18 @@ use crate::io::RequestId;
 use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{Marker, ProducerEpoch, ProducerId, TopicPartition};
 
-/// Whom the result of a marker goes to.
+/// The recipient of the result of a marker write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum MarkerReply {
-    /// The transaction coordinator of this node.
+    /// The transaction coordinator on this broker.
     Coordinator(MarkerToken),
-    /// The coordinator has gone ahead without it.
+    /// No recipient: the coordinator has proceeded without waiting for the result.
     Nobody,
-    /// A request: one part of it, numbered by the request.
+    /// One part of a request. The request assigns the part numbers.
     Request { request: RequestId, part: usize },
 }
 
-/// A question for the transaction coordinator.
+/// A verification request to the transaction coordinator.
 #[derive(Clone, Debug)]
 pub(crate) struct VerifyRequest {
     pub(crate) verify: VerifyId,
@@ -31,20 +31,21 @@ pub(crate) struct VerifyRequest {
     pub(crate) producer_id: ProducerId,
     pub(crate) producer_epoch: ProducerEpoch,
     pub(crate) partitions: Vec<TopicPartition>,
-    /// Add them (transaction version 2) instead of only looking.
+    /// Whether to add the partitions (transaction version 2) instead of only verifying them.
     pub(crate) add: bool,
 }
 
-/// A message between machines.
+/// A message between state machines.
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
-    /// Leader to coordinator: are these partitions in the transaction, or: add them (KIP-890).
+    /// Leader to coordinator: verifies that partitions are in the transaction, or adds them
+    /// (KIP-890).
     Verify(VerifyRequest),
-    /// Coordinator to leader: the answer.
-    /// `whole` is an error that all of the partitions asked about share.
+    /// Coordinator to leader: the verification result. `whole` is an error that applies to all
+    /// requested partitions.
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
-    /// Coordinator, or an admin client, to leader: end the transaction in this partition.
+    /// Coordinator or admin client to leader: ends the transaction in this partition.
     WriteMarker { to: TopicPartition, marker: Marker, reply: MarkerReply },
-    /// Leader to coordinator: how that went.
+    /// Leader to coordinator: the result of the marker write.
     MarkerWritten { reply: MarkerReply, result: Result<(), ErrorCode> },
 }

@@ -1,13 +1,15 @@
-//! The broker below the API: it owns the machines and carries what they say to each other.
+//! The broker below the API layer. Owns the state machines (store, partitions, metadata image,
+//! coordinators) and routes effects and messages between them.
 //!
-//! It knows nothing of requests and their answers. What those wait for leaves it as a [`Notice`],
-//! at the moment it happens, for whoever [listens](Listener).
+//! This layer does not handle requests or responses. When something happens that a pending request
+//! may be waiting for, it immediately passes a [`Notice`] to its [event sink](Listener).
 //!
-//! * One input is one *turn*; so is one [`Message`] between machines, even when both live here.
-//!   A crash fits between any two of them.
-//! * What a turn appends goes to the journal as one frame; what waits for it is a list of
-//!   [`AfterTurn`]s that run when the frame is persisted, or fail when it is not.
-//! * The machines never call each other: they leave effects, and [`Broker::settle`] delivers them.
+//! * Each input is one *turn*. So is each [`Message`] between state machines, even when both are on
+//!   this broker. A crash can occur between any two turns.
+//! * The appends of a turn are written to the journal as one frame. Work that depends on them is a
+//!   list of [`AfterTurn`] actions, which run when the frame is persisted and fail if it is not.
+//! * The state machines never call each other. They queue effects, and [`Broker::settle`] delivers
+//!   them.
 
 mod after_turn;
 mod boot;
@@ -55,21 +57,22 @@ use crate::time::{Now, Timestamp};
 use crate::txn::{TxnCoordinator, VerifyId};
 use crate::types::Offset;
 
-/// Whoever waits for what the broker does.
+/// The receiver of broker events.
 pub(crate) trait Listener: Sized {
-    /// Hears of it, and may use the broker at once: what it appends belongs to the open turn.
+    /// Handles an event. The handler may use the broker immediately; its appends join the open
+    /// turn.
     fn notify(broker: &mut Broker<Self>, notice: Notice);
 }
 
-/// The machines, the open turn, and what waits for it.
+/// The state machines, the open turn and the actions that wait for persistence.
 #[derive(Clone, Debug)]
 pub(crate) struct Broker<L> {
-    /// Who is told; nothing else is known of it here.
+    /// The state of the event sink, which is opaque to this layer.
     pub(crate) clients: L,
-    /// The settings that hold: those of the start, and the dynamic ones over them.
+    /// The effective configuration: the static configuration with dynamic overrides applied.
     pub(crate) config: BrokerConfig,
     static_config: BrokerConfig,
-    /// A change of settings or partition counts is being written.
+    /// Whether a change to configs or partition counts is being written.
     changing: bool,
     pub(crate) now: Now,
     phase: Phase,
@@ -81,27 +84,28 @@ pub(crate) struct Broker<L> {
     pub(crate) store: Store,
     messages: VecDeque<Message>,
     outputs: VecDeque<Output>,
-    /// What waits for the appends of the open turn.
+    /// Actions that wait for the appends of the open turn.
     open_turn: Vec<AfterTurn>,
-    /// What waits for closed turns that are not persisted yet, oldest first.
+    /// Actions that wait for closed turns that are not yet persisted, oldest first.
     unpersisted: VecDeque<(TurnId, Vec<AfterTurn>)>,
-    /// Reads of the logs that are being loaded.
+    /// Pending reads of the logs that are being loaded.
     loads: BTreeMap<ReadId, Load>,
     pub(crate) timers: Timers,
     next_verify: u64,
-    /// Only of a member of a cluster.
+    /// Cluster state; `None` on a standalone broker.
     cluster: Option<Box<Cluster>>,
-    /// When a log to clean is looked for next.
+    /// The time of the next search for a log to clean.
     cleaning_at: Option<Timestamp>,
     departed: Departed,
-    /// The offset behind the last metadata record that was taken.
+    /// The offset after the last applied metadata record.
     metadata_end: Offset,
-    /// Markers of decided transactions that are kept back, if they are.
+    /// Markers of decided transactions that are being held back; `None` if markers are sent
+    /// normally.
     held_markers: Option<Vec<Message>>,
 }
 
 impl<L: Listener> Broker<L> {
-    /// A broker that has read nothing yet.
+    /// Creates a broker. No files are read until it is started.
     pub(crate) fn new(config: BrokerConfig, clients: L) -> Self {
         let mut meta = Meta::new(settings::meta(&config), IdSource::new(config.entropy));
         if !config.verdict_dynamic_settings {
@@ -135,17 +139,17 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The offset behind the last metadata record that was taken.
+    /// Returns the offset after the last applied metadata record.
     pub(crate) const fn metadata_end(&self) -> Offset {
         self.metadata_end
     }
 
-    /// Whether requests are served.
+    /// Returns whether the broker is serving requests.
     pub(crate) fn is_serving(&self) -> bool {
         self.phase == Phase::Serving
     }
 
-    /// Works off what an input has left behind.
+    /// Finishes an input by processing the effects that it queued.
     pub(crate) fn end_input(&mut self) {
         self.open_recovered_logs();
         self.settle();
@@ -155,12 +159,13 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Whether every output was polled, and every message delivered.
+    /// Returns whether all outputs have been polled and all messages delivered.
     pub(crate) fn is_drained(&self) -> bool {
         self.outputs.is_empty() && self.messages.is_empty()
     }
 
-    /// The next output; `None` when the input, and every message it led to, is worked off.
+    /// Returns the next output, or `None` once the input and all resulting messages have been
+    /// processed.
     pub(crate) fn poll_output(&mut self, now: Now) -> Option<Output> {
         self.now = now;
         loop {
@@ -191,7 +196,7 @@ impl<L: Listener> Broker<L> {
         Some(Output::Job { ticket, job })
     }
 
-    /// When a tick is wanted, if at all.
+    /// Returns the time at which the next tick is needed, if any.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         if self.phase == Phase::Stopped {
             return None;
@@ -209,7 +214,7 @@ impl<L: Listener> Broker<L> {
         .min()
     }
 
-    /// Leaves an output for the driver.
+    /// Queues an output for the driver.
     pub(crate) fn output(&mut self, output: Output) {
         self.outputs.push_back(output);
     }
@@ -218,12 +223,12 @@ impl<L: Listener> Broker<L> {
         self.output(Output::Fault { reason });
     }
 
-    /// Sends a message to another machine; it is a turn of its own.
+    /// Queues a message for another state machine. It is delivered in a separate turn.
     pub(crate) fn send(&mut self, message: Message) {
         self.messages.push_back(message);
     }
 
-    /// A name for one verification, never given twice in one life.
+    /// Returns a verification id that is unique within this run of the broker.
     pub(crate) fn next_verify_id(&mut self) -> VerifyId {
         self.next_verify += 1;
         VerifyId(self.next_verify)

@@ -1,4 +1,4 @@
-//! What the broker says to those who wait for it.
+//! Events that the broker reports to the API layer.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,28 +10,29 @@ use crate::store::{Batches, ReadId, StorageError};
 use crate::txn::{TxnReply, VerifyId};
 use crate::types::{PartitionId, TopicPartition};
 
-/// Something that somebody may wait for has happened.
+/// An event that a pending request may be waiting for.
 #[derive(Debug)]
 pub(crate) enum Notice {
-    /// A part of a request is persisted, or why it is not. Parts are numbered by the request.
+    /// A part of a request was persisted or failed. The request assigns the part numbers.
     PartDecided { request: RequestId, part: usize, result: Result<(), ErrorCode> },
-    /// The transaction coordinator's word for a request.
+    /// The transaction coordinator's reply to a request.
     TxnReply { request: RequestId, reply: TxnReply },
-    /// The group coordinator's word for a request.
+    /// The group coordinator's reply to a request.
     GroupReply { request: RequestId, reply: GroupReply },
-    /// The transaction coordinator has answered a leader. `whole` is an error that all of the
-    /// partitions asked about share.
+    /// The transaction coordinator responded to a leader's verification. `whole` is an error that
+    /// applies to all requested partitions.
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
-    /// A transaction of this id has moved on: who met it ending may ask again.
+    /// The transaction with this id changed state. Requests that found it completing may retry.
     TransactionMoved { transactional_id: Arc<str> },
-    /// A partition has moved: its high watermark, its last stable offset, or it came or went.
+    /// A partition changed: its high watermark or last stable offset advanced, or it was opened or
+    /// removed.
     PartitionMoved { partition: PartitionId },
-    /// A read of stored bytes that did not have them at once has ended.
+    /// An asynchronous read from the store completed.
     ReadDone { read: ReadId, result: Result<Batches, StorageError> },
-    /// Topics were created or deleted or settings changed, or that has failed.
+    /// A topic creation, topic deletion or config change completed or failed.
     MetadataChanged,
-    /// The answer of a request may wait no longer.
+    /// The deadline of a request has passed.
     Deadline { request: RequestId },
-    /// A request may ask the transaction coordinator again.
+    /// A request may retry its verification with the transaction coordinator.
     VerifyAgain { request: RequestId },
 }

@@ -1,5 +1,5 @@
-//! The partitions that are open, and which of them are compacted: who looks for a log to clean is
-//! not to walk them all.
+//! The open partitions, with an index of the compacted ones so that the cleaner does not have to
+//! scan them all.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::Deref;
@@ -41,7 +41,8 @@ impl Partitions {
         self.all.remove(id)
     }
 
-    /// Changes a partition's settings, if it is open. Nobody else does.
+    /// Sets the configuration of a partition if it is open. All config changes must go through this
+    /// method to keep the index current.
     pub(super) fn set_config(&mut self, id: PartitionId, config: &LogConfig) {
         if let Some(partition) = self.all.get_mut(&id) {
             partition.set_config(config.clone());
@@ -49,7 +50,7 @@ impl Partitions {
         }
     }
 
-    /// Those whose log is compacted.
+    /// Returns the partitions whose log is compacted.
     pub(super) fn compacted(&self) -> impl Iterator<Item = &Partition> {
         self.compacted.iter().filter_map(|id| self.all.get(id))
     }
@@ -69,7 +70,7 @@ mod tests {
     use crate::types::{TopicId, TopicPartition};
 
     #[test]
-    fn a_partition_is_among_the_compacted_ones_as_long_as_its_settings_say_so() {
+    fn compacted_index_follows_partition_config() {
         let id = |partition| PartitionId { topic_id: TopicId(1), partition };
         let config = |compacted| LogConfig { compacted, ..LogConfig::default() };
         let mut partitions = Partitions::default();

@@ -1,4 +1,4 @@
-//! Where the broker is in its life, and what its start has done so far.
+//! The broker's lifecycle phase and startup progress.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -6,33 +6,33 @@ use crate::partition::Partition;
 use crate::store::RecoveredLog;
 use crate::types::{Offset, PartitionId};
 
-/// Where the broker is in its life.
+/// The lifecycle phase of the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Phase {
-    /// Nothing was read yet.
+    /// The broker has not been started.
     New,
-    /// Files are being read.
+    /// The store is recovering the logs.
     Recovering,
-    /// The metadata image is complete; this boot's record is being written.
+    /// The metadata image is complete and the boot record is being written.
     Booting,
-    /// Requests are served.
+    /// The broker is serving requests.
     Serving,
-    /// The last checkpoint is being written.
+    /// The final checkpoint is being written.
     Stopping,
-    /// Nothing more will happen.
+    /// The broker has shut down.
     Stopped,
 }
 
-/// What a boot still has to do.
+/// The progress of startup.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Boot {
-    /// Logs the store has recovered, until the metadata says what they are.
+    /// Logs that the store has recovered, held until the metadata is loaded.
     pub(super) recovered: VecDeque<RecoveredLog>,
-    /// Partitions that are rebuilt and not open yet; internal ones first.
+    /// Partitions that are rebuilt but not yet open, internal ones first.
     pub(super) unopened: VecDeque<PartitionId>,
     pub(super) rebuilt: BTreeMap<PartitionId, Partition>,
     pub(super) metadata_read: bool,
-    /// The store waits to be told whose logs it has found.
+    /// Whether the store is waiting to learn which of the logs it found belong to this broker.
     pub(super) unjudged: bool,
     pub(super) store_recovered: bool,
     pub(super) prepared: bool,
@@ -52,7 +52,7 @@ impl Boot {
     }
 }
 
-/// What a log is being read into.
+/// The state into which a log is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Loading {
     /// The metadata image.
@@ -63,7 +63,7 @@ pub(super) enum Loading {
     Offsets(i32),
 }
 
-/// A log that is being loaded, and how far it was read.
+/// A log that is being loaded, and the next offset to read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) into: Loading,

@@ -1,16 +1,16 @@
-//! Why an append was not even tried, or was refused.
+//! The error returned when an append is rejected.
 
 use alloc::string::String;
 
 use crate::error::ErrorCode;
 use crate::partition::AppendError;
 
-/// Why there was no append.
+/// The reason why an append was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
-    /// This node has no open log for it: [`ErrorCode::NotLeaderOrFollower`].
+    /// This broker has no open log for the partition: [`ErrorCode::NotLeaderOrFollower`].
     NotHere,
-    /// The partition refuses it.
+    /// The partition rejected the append.
     Partition(AppendError),
 }
 
@@ -24,7 +24,7 @@ impl From<&Refused> for ErrorCode {
 }
 
 impl Refused {
-    /// The reason for people.
+    /// Returns a human-readable error message.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::NotHere => "this node does not lead the partition".into(),

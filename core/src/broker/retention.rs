@@ -1,5 +1,5 @@
-//! Retention by time and size (`retention.ms`, `retention.bytes`): the oldest segments go, and with
-//! them a log's start moves up, as DeleteRecords would move it (Kafka: `deleteOldSegments`).
+//! Retention by time and size (`retention.ms`, `retention.bytes`). Deletes the oldest segments and
+//! advances the log start offset, as DeleteRecords would (Kafka's `deleteOldSegments`).
 
 use core::ops::Bound;
 
@@ -8,19 +8,19 @@ use crate::mark;
 use crate::partition::{LogConfig, Partition};
 use crate::types::PartitionId;
 
-/// Logs that one tick looks at; the next tick takes the next ones.
+/// The number of logs checked per tick. The next tick continues with the rest.
 const LOGS_PER_TICK: usize = 500;
-/// Pause between two such ticks, in ms.
+/// The delay between ticks of one retention pass, in ms.
 const PAUSE_MS: u64 = 10;
 
 impl<L: Listener> Broker<L> {
-    /// Begins the next round over all logs after `log.retention.check.interval.ms`.
+    /// Schedules the next pass over all logs after `log.retention.check.interval.ms`.
     fn plan_retention(&mut self) {
         let interval = u64::try_from(self.config.log_retention_check_interval_ms).unwrap_or(1);
         self.timers.set(self.now.at.after_ms(interval), Timer::Retention(None));
     }
 
-    /// Looks at the logs behind `after`.
+    /// Enforces retention on the next logs that sort after `after`.
     pub(super) fn retain(&mut self, after: Option<PartitionId>) {
         let begin = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;
@@ -44,7 +44,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Looks at the logs that are compacted as well: at the pace of the cleaner, as in Kafka.
+    /// Enforces retention on logs that are also compacted. As in Kafka, this runs on the cleaner's
+    /// schedule.
     pub(super) fn retain_compacted(&mut self) {
         let both = self.partitions.compacted().filter(|partition| partition.config().deleted);
         let both: alloc::vec::Vec<PartitionId> = both.map(Partition::id).collect();
@@ -67,7 +68,7 @@ impl<L: Listener> Broker<L> {
         self.split_large_turn();
     }
 
-    /// Tells the store when a log's segments are full.
+    /// Passes the segment roll limits of a log to the store.
     pub(super) fn set_segment_limits(&mut self, id: PartitionId) {
         if let Some(partition) = self.partitions.get(&id) {
             let (segment_bytes, segment_ms) = self.segment_limits(partition.config());
@@ -75,7 +76,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// How large (bytes) and how old (ms) the segments of a log become.
+    /// Returns the maximum size (bytes) and age (ms) of a log's segments.
     pub(super) fn segment_limits(&self, config: &LogConfig) -> (u32, i64) {
         let most = if self.config.segment_bytes_max == 0 {
             u32::MAX

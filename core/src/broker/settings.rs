@@ -1,4 +1,4 @@
-//! The broker's settings as each machine wants them.
+//! Derives the configuration of each state machine from the broker configuration.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
@@ -12,15 +12,17 @@ use crate::partition::LogConfig;
 use crate::store::{self, StoreConfig};
 use crate::txn::TxnConfig;
 
-/// Tombstones that nobody waits for in one batch, in bytes, at most.
+/// The maximum size of a batch of background tombstones, in bytes.
 pub(super) const TOMBSTONE_BATCH_BYTES: i32 = 16_384;
 
-/// What part of the journal's size a log gathers before its segment is written: 256 KiB of 64 MiB.
+/// A log buffers the journal size divided by this value before writing to its segment: 256 KiB for
+/// a 64 MiB journal.
 const WRITE_BEHIND_PARTS: u64 = 256;
-/// How much of the journal there is for each file that a checkpoint syncs at once: 2,048 of 64 MiB.
+/// Journal bytes per file that a checkpoint may sync concurrently: 2,048 files for a 64 MiB
+/// journal.
 const JOURNAL_BYTES_PER_SYNCED_FILE: u64 = 32 << 10;
 
-/// Bytes of a batch that is placed, unless the settings say otherwise.
+/// The default minimum batch size for a direct segment write, in bytes.
 const PLACE_BYTES: u64 = 8 << 10;
 
 fn ms(value: i32) -> u64 {
@@ -90,8 +92,10 @@ pub(super) fn store(config: &BrokerConfig) -> StoreConfig {
     }
 }
 
-/// With fsync each log of a turn would have a sync of its own in front of the journal's, which
-/// costs more than a second write of its batches.
+/// Returns the minimum batch size for a direct segment write.
+///
+/// With fsync, direct writes are off by default: each log in a turn would need its own sync before
+/// the journal's, which costs more than writing its batches twice.
 fn place_bytes_min(config: &BrokerConfig) -> u64 {
     match (config.verdict_place_bytes, config.verdict_durability) {
         (i64::MAX, _) | (..0, Durability::Fsync) => u64::MAX,
@@ -100,8 +104,9 @@ fn place_bytes_min(config: &BrokerConfig) -> u64 {
     }
 }
 
-/// The settings that were given, or differ from their defaults. Times that can be given in several
-/// units stand under the name in ms, which is the one that topics fall back to.
+/// Returns the configs that were set explicitly or differ from their defaults. A duration that can
+/// be set in several units is listed under its `ms` name, which is the one that topics fall back
+/// to.
 fn static_configs(config: &BrokerConfig) -> BTreeMap<Arc<str>, Arc<str>> {
     let defaults = BrokerConfig::default();
     let mut given: BTreeMap<Arc<str>, Arc<str>> = config
@@ -141,7 +146,7 @@ pub(super) fn meta(config: &BrokerConfig) -> MetaConfig {
     }
 }
 
-/// A topic's settings as its partitions obey them.
+/// Returns the effective log configuration of a topic.
 pub(super) fn log_config(settings: &TopicSettings, config: &BrokerConfig) -> LogConfig {
     LogConfig {
         max_message_bytes: settings.max_message_bytes,
@@ -179,7 +184,7 @@ mod tests {
     use crate::config::Assignors;
 
     #[test]
-    fn every_setting_of_the_store_reaches_it() {
+    fn store_config_is_derived_from_broker_config() {
         let config = BrokerConfig {
             verdict_durability: Durability::Os,
             verdict_journal_bytes: 1 << 20,
@@ -208,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_placed_without_fsync_unless_it_is_said_otherwise() {
+    fn direct_segment_writes_default_to_on_only_without_fsync() {
         use Durability::{Fsync, Os};
         for (bytes, durability, min) in [
             (-1, Fsync, u64::MAX),
@@ -227,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_of_transactions_reaches_their_coordinator() {
+    fn transaction_config_is_derived_from_broker_config() {
         let config = BrokerConfig {
             transaction_state_log_num_partitions: 3,
             transaction_max_timeout_ms: 4,
@@ -253,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_of_groups_reaches_their_coordinator() {
+    fn group_config_is_derived_from_broker_config() {
         let config = BrokerConfig {
             offsets_topic_num_partitions: 3,
             offset_metadata_max_bytes: 4,
@@ -288,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_from_the_defaults_is_told_to_topics() {
+    fn static_configs_omit_unset_defaults() {
         assert!(static_configs(&BrokerConfig::default()).is_empty());
         let config = BrokerConfig { log_roll_hours: 1, ..BrokerConfig::default() };
         let given = static_configs(&config);
@@ -297,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_default_that_was_given_is_told_as_given() {
+    fn static_configs_include_explicitly_set_default() {
         let mut config = BrokerConfig::default();
         config.set("num.partitions", "1").unwrap();
         let given = static_configs(&config);

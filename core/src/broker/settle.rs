@@ -1,5 +1,4 @@
-//! Delivers what the machines leave behind: effects of the coordinators, events of the store,
-//! messages between machines.
+//! Delivers coordinator effects, store events and messages between state machines.
 
 use alloc::vec::Vec;
 
@@ -24,7 +23,7 @@ use crate::types::{
 use crate::{mark, txn};
 
 impl<L: Listener> Broker<L> {
-    /// Works off effects and events until none is left, then ends the turn.
+    /// Processes effects and events until none remain, then closes the turn.
     pub(crate) fn settle(&mut self) {
         loop {
             while self.settle_once() {}
@@ -100,7 +99,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Keeps back markers from now on, or sends those that were.
+    /// Starts holding back markers, or sends the held markers and stops holding.
     pub(crate) fn hold_markers(&mut self, hold: bool) {
         if hold {
             self.held_markers.get_or_insert_default();
@@ -115,8 +114,8 @@ impl<L: Listener> Broker<L> {
         partition: i32,
         records: Vec<(Bytes, Option<Bytes>)>,
     ) {
-        // A sweep writes for many ids at once. In one turn too large for the journal all of them
-        // would fail, and so would every further try.
+        // A sweep writes records for many ids at once. In a single turn too large for the journal
+        // they would all fail, and so would every retry.
         self.split_large_turn();
         let key = records.first().map(|(key, _)| key.clone()).unwrap_or_default();
         let batch = coordinator_batch(self.now.wall_ms, records);
@@ -183,7 +182,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// One message is one turn. One for a machine of another member leaves as a request.
+    /// Delivers a message, which is one turn. A message for another broker is sent as an
+    /// inter-broker request.
     pub(super) fn deliver(&mut self, message: Message) {
         let Some(message) = self.deliver_to_peer(message) else { return };
         match message {
@@ -211,16 +211,17 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The leader's side of a marker. A partition whose log is not open yet is asked again; only
-    /// one that the metadata does not have is gone for good and counts as done for the
-    /// coordinator.
+    /// Writes a marker as the partition leader. If the log is not open yet, the write fails and is
+    /// retried. Only a partition that is absent from the metadata is permanently gone, which counts
+    /// as success for the coordinator.
     fn write_marker(&mut self, to: &TopicPartition, marker: &Marker, reply: MarkerReply) {
         let Some(id) = self.meta.partition_id(to) else {
             mark!(MarkerToDeletedTopic);
             let result = match reply {
-                // Whoever coordinates a transaction has heard of each topic that it ever had.
+                // The coordinator is on this broker, so the metadata has seen every topic that was
+                // ever in the transaction.
                 MarkerReply::Coordinator(_) => Ok(()),
-                // Of another coordinator's, one may hear later.
+                // A remote coordinator may know of a topic that has not reached this broker yet.
                 _ => Err(ErrorCode::UnknownTopicOrPartition),
             };
             return self.send(Message::MarkerWritten { reply, result });
@@ -240,13 +241,14 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The index of a partition of the offsets topic.
+    /// Returns the partition index if `id` belongs to the offsets topic.
     pub(super) fn offsets_partition(&self, id: PartitionId) -> Option<i32> {
         let topic = self.meta.topic(CONSUMER_OFFSETS_TOPIC)?;
         (topic.id == id.topic_id).then_some(id.partition)
     }
 
-    /// Tells those who met this transactional id while its last transaction was ending.
+    /// Notifies requests that found the previous transaction of this transactional id still
+    /// completing.
     pub(super) fn transaction_moved(&mut self, key: &Bytes) {
         if let Ok(transactional_id) = txn::decode_key(key) {
             L::notify(self, Notice::TransactionMoved { transactional_id });
@@ -254,7 +256,7 @@ impl<L: Listener> Broker<L> {
     }
 }
 
-/// A batch of coordinator records: no producer, not transactional, CreateTime.
+/// Builds a batch of coordinator records: no producer, not transactional, CreateTime.
 fn coordinator_batch(now_ms: i64, records: Vec<(Bytes, Option<Bytes>)>) -> CheckedBatch {
     let mut batch = BatchBuilder::new(now_ms);
     for (key, value) in &records {
@@ -277,7 +279,7 @@ fn verify_results(reply: TxnReply) -> (ErrorCode, Vec<(TopicPartition, ErrorCode
     }
 }
 
-/// A refused record of the transaction log, as the coordinator tells failures apart.
+/// Maps a rejected transaction log append to the coordinator's error type.
 fn log_append_error(error: &AppendError) -> LogAppendError {
     match error {
         AppendError::MessageTooLarge { .. } | AppendError::RecordListTooLarge { .. } => {

@@ -1,10 +1,10 @@
-//! What is done because its time has come.
+//! Runs expired timers and periodic tasks.
 
 use super::timers::Timer;
 use super::{Broker, Listener, Notice};
 
 impl<L: Listener> Broker<L> {
-    /// Does what is due.
+    /// Runs all expired timers and ticks the state machines.
     pub(crate) fn tick(&mut self) {
         while let Some(timer) = self.timers.pop(self.now.at) {
             match timer {
@@ -24,7 +24,7 @@ impl<L: Listener> Broker<L> {
         self.store.tick(self.now);
     }
 
-    /// Begins the sweeps that drop idle producers, offsets and old segments.
+    /// Schedules the periodic tasks that expire idle producers, offsets and old segments.
     pub(super) fn start_expiry(&mut self) {
         self.plan_producer_expiry();
         self.plan_offset_expiry();

@@ -1,4 +1,4 @@
-//! Points of time at which something is to be done.
+//! The broker's timer queue.
 
 use alloc::collections::BTreeSet;
 
@@ -6,30 +6,30 @@ use crate::io::RequestId;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
-/// What is to be done.
+/// The task to run when a timer expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Timer {
-    /// The request's answer may wait no longer.
+    /// The deadline of a request.
     Deadline(RequestId),
-    /// The transaction coordinator may be asked again for this request.
+    /// Retries a request's verification with the transaction coordinator.
     VerifyAgain(RequestId),
-    /// Logs whose creation failed are tried again.
+    /// Retries failed log creations.
     CreateLogs,
-    /// The log of a partition to lead could not be written and is tried again.
+    /// Retries a failed write of the log of a partition that this broker is about to lead.
     Import(PartitionId),
-    /// The boot's record could not be written and is tried again.
+    /// Retries a failed write of the boot record.
     Boot,
-    /// Producer ids that were not used for long are dropped (`producer.id.expiration.ms`).
+    /// Expires idle producer ids (`producer.id.expiration.ms`).
     ExpireProducers,
-    /// Offsets that nobody committed for long are dropped (`offsets.retention.minutes`).
+    /// Expires committed offsets (`offsets.retention.minutes`).
     ExpireOffsets,
-    /// A log to clean is looked for (`log.cleaner.backoff.ms`).
+    /// Searches for a log to clean (`log.cleaner.backoff.ms`).
     Clean,
-    /// Retention looks at the logs behind this one.
+    /// Enforces retention on the logs that sort after this one.
     Retention(Option<PartitionId>),
 }
 
-/// All deadlines, ordered by time. Costs what is due, not what exists.
+/// All timers, ordered by deadline, so that a tick visits only the expired ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Timers {
     due: BTreeSet<(Timestamp, Timer)>,
@@ -48,7 +48,7 @@ impl Timers {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Takes one timer that is due at `now`.
+    /// Removes and returns one timer that has expired at `now`.
     pub(crate) fn pop(&mut self, now: Timestamp) -> Option<Timer> {
         if self.next()? > now {
             return None;

@@ -1,5 +1,4 @@
-//! Topics coming and going: records of the metadata log, and what the node does once they are
-//! persisted.
+//! Topic creation and deletion: appends metadata records and applies them once they are persisted.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -18,7 +17,7 @@ use crate::types::{
 };
 
 impl<L: Listener> Broker<L> {
-    /// Appends records to the metadata log in the open turn. The image follows when they are
+    /// Appends records to the metadata log in the open turn. They are applied to the image once
     /// persisted.
     pub(crate) fn append_metadata(&mut self, records: Vec<Bytes>) -> Result<(), Refused> {
         if self.cluster.is_some() {
@@ -45,10 +44,12 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Appends a planned topic's records. There is no topic of that name now, so transactions that
-    /// have partitions of it have those of one that is gone: they lose them in the same turn.
-    /// Not so of `__consumer_offsets`: AddOffsetsToTxn names its partition by the
-    /// group's id, before anything has asked for the topic.
+    /// Appends the records of a planned topic.
+    ///
+    /// No topic of that name exists now, so any transaction that lists its partitions refers to a
+    /// deleted topic. Those partitions are removed from the transactions in the same turn.
+    /// `__consumer_offsets` is exempt, because AddOffsetsToTxn derives its partition from the group
+    /// id before the topic is created.
     pub(crate) fn append_creation(&mut self, plan: &TopicPlan) -> Result<(), Refused> {
         if !plan.name.is_internal() && self.cluster.is_none() {
             self.txn.forget_partitions(&plan.name);
@@ -61,7 +62,8 @@ impl<L: Listener> Broker<L> {
         for (record, offset) in records.iter().zip(base_offset..) {
             self.metadata_end = offset + 1;
             match self.meta.replay(offset, record) {
-                // Settings come one a record; what follows from them is done once.
+                // Each record changes one config, so apply the combined result once, after the
+                // loop.
                 Ok(MetaChange::BrokerConfigChanged) => broker = true,
                 Ok(MetaChange::TopicConfigChanged { name }) => {
                     topics.insert(name);
@@ -72,7 +74,9 @@ impl<L: Listener> Broker<L> {
                     self.tell_groups(&change, offset);
                     self.metadata_changed(change);
                 }
-                Err(error) => self.fault(alloc::format!("a metadata record is damaged: {error}")),
+                Err(error) => {
+                    self.fault(alloc::format!("failed to apply a corrupt metadata record: {error}"))
+                }
             }
         }
         if broker {
@@ -98,11 +102,11 @@ impl<L: Listener> Broker<L> {
         L::notify(self, Notice::MetadataChanged);
     }
 
-    /// Consumer groups are told of topics that come, grow and go.
+    /// Notifies the group coordinator of created, expanded and deleted topics.
     fn tell_groups(&mut self, change: &MetaChange, at: Offset) {
         match change {
             MetaChange::PartitionCreated { id, topic } => {
-                // Partitions are created in the order of their numbers.
+                // Partitions are created in index order.
                 self.group.topic_changed(&topic.topic, id.topic_id, id.partition + 1, at);
             }
             MetaChange::TopicDeleted { id, .. } => self.group.topic_gone(*id, at),
@@ -110,7 +114,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Consumer groups are told of the topics there are, when the metadata log has been read.
+    /// Notifies the group coordinator of all existing topics after the metadata log is loaded.
     pub(super) fn tell_groups_all(&mut self) {
         let at = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::high_watermark);
         for topic in self.meta.topics() {
@@ -132,13 +136,13 @@ impl<L: Listener> Broker<L> {
                 self.txn.set_transaction_version(level);
             }
             MetaChange::GroupConfigChanged { group } => self.group_config_changed(&group),
-            // Somebody else's creation, too, makes a name another topic's.
+            // A creation by another broker also reassigns the name to a new topic.
             MetaChange::TopicCreated { name, .. } if self.is_in_bucket() => {
                 if !name.is_internal() {
                     self.txn.forget_partitions(&name);
                 }
             }
-            // These settings are taken together, by the caller.
+            // The caller applies config changes together.
             MetaChange::BrokerConfigChanged
             | MetaChange::TopicConfigChanged { .. }
             | MetaChange::TopicCreated { .. }
@@ -187,12 +191,12 @@ impl<L: Listener> Broker<L> {
         for partition in 0..partitions {
             let id = PartitionId { topic_id, partition };
             self.forget_placement(id);
-            // Groups have offsets of partitions that others lead, too.
+            // Groups also hold offsets for partitions that other brokers lead.
             deleted.push(TopicPartition::new(name.clone(), partition));
             if let Some(partition) = self.partitions.remove(&id) {
                 self.log_departed(partition);
             }
-            // A member hears of every topic that ever went, at each start.
+            // At every start, a clustered broker replays all past topic deletions.
             if self.is_booted() {
                 self.store.delete_log(id);
             }
@@ -212,7 +216,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Plans one of the coordinators' topics, unless it is being created already.
+    /// Creates one of the coordinators' topics, unless its creation is already in progress.
     pub(crate) fn create_internal_topic(&mut self, topic: &str) -> Result<(), MetaError> {
         if self.meta.is_being_created(topic) {
             return Ok(());
@@ -228,7 +232,7 @@ impl<L: Listener> Broker<L> {
             ),
         };
         let plan = self.meta.plan_create(&spec, false)?;
-        // A refusal has taken the plan back; whoever waits for the topic is told.
+        // On rejection the plan has been rolled back and the waiting requests have been notified.
         let _ = self.append_creation(&plan);
         Ok(())
     }
@@ -239,7 +243,7 @@ impl<L: Listener> Broker<L> {
         }
         match self.meta.plan_producer_ids() {
             Ok(records) => {
-                // A refusal has told the coordinator already.
+                // On rejection the coordinator has already been notified.
                 let _ = self.append_metadata(records);
             }
             Err(_) => self.txn.producer_ids_not_allocated(),

@@ -1,4 +1,4 @@
-//! Turns: what is appended in one, and what happens when it is persisted or is not.
+//! Turns: appending to the open turn, and completing or rolling back a closed one.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ use crate::store::{StorageError, TurnId};
 use crate::txn::LogAppendError;
 use crate::types::{Decision, Marker, Offset, PartitionId};
 
-/// An offset in the first append of each partition that failed.
+/// Returns, for each partition, an offset within its first failed append.
 fn first_offsets(failed: &[Vec<AfterTurn>]) -> BTreeMap<PartitionId, Offset> {
     let mut first = BTreeMap::new();
     for one in failed.iter().flatten() {
@@ -65,8 +65,9 @@ impl<L: Listener> Broker<L> {
             .push(AfterTurn::HighWatermark { partition: id, last_offset: new.last_offset });
     }
 
-    /// Ends the open turn early when it is about to outgrow a journal frame. Only for work that
-    /// need not be atomic: the partitions of one Produce, the records of a coordinator.
+    /// Closes the open turn early if it is close to outgrowing a journal frame. Use only for work
+    /// that need not be atomic, such as the partitions of one Produce request or the records of a
+    /// coordinator.
     pub(crate) fn split_large_turn(&mut self) {
         if self.store.turn_bytes() > self.store.max_turn_bytes() / 2 {
             mark!(LargeTurnSplit);
@@ -74,15 +75,17 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Lets something wait for the open turn.
+    /// Registers an action to run when the open turn is persisted.
     pub(crate) fn when_persisted(&mut self, one: AfterTurn) {
         self.open_turn.push(one);
     }
 
-    /// Ends the open turn: its appends are one frame of the journal. A turn that appended nothing
-    /// and yet lets something wait (a duplicate of a batch that is not on disk itself) waits for
-    /// the newest turn, or for nothing.
-    /// False when there was nothing to end.
+    /// Closes the open turn, whose appends become one journal frame. Returns `false` if there was
+    /// nothing to close.
+    ///
+    /// A turn can have actions but no appends, for example for a duplicate of a batch that is not
+    /// yet persisted. Its actions wait for the newest pending turn, or run immediately if there is
+    /// none.
     pub(super) fn close_turn(&mut self) -> bool {
         let waiting = core::mem::take(&mut self.open_turn);
         if let Some(turn) = self.store.end_turn() {
@@ -172,9 +175,10 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Takes back what did not become durable, and tells everybody who waits for it. What the
-    /// open turn holds follows the failed appends in memory, so it is taken back too: if it were
-    /// written, the next append would take its offsets again.
+    /// Rolls back the appends that were not persisted and fails the actions that wait for them.
+    ///
+    /// The open turn follows the failed appends in memory, so it is rolled back too. If it were
+    /// written, the next append would reuse its offsets.
     pub(super) fn turns_failed(&mut self, from: TurnId, error: StorageError) {
         let mut failed = Vec::new();
         self.store.discard_open_turn();
@@ -200,7 +204,7 @@ impl<L: Listener> Broker<L> {
             cluster.turns_failed(from);
         }
         mark!(TurnsFailed);
-        tracing::warn!(%error, "changes could not be written, and are taken back");
+        tracing::warn!(%error, "failed to persist appends; rolling them back");
         for one in failed.into_iter().rev().flatten() {
             self.fail_one(one, Failure::Storage);
         }
@@ -212,7 +216,7 @@ impl<L: Listener> Broker<L> {
             Failure::Lost => (ErrorCode::NotLeaderOrFollower, LogAppendError::NotLeader),
         };
         match one {
-            // The next look at retention tries a log's start again.
+            // The next retention pass retries the log start offset change.
             AfterTurn::HighWatermark { .. } | AfterTurn::LogStart { .. } => {}
             AfterTurn::Part { request, part, .. } => {
                 L::notify(self, Notice::PartDecided { request, part, result: Err(code) });

@@ -1,63 +1,63 @@
-//! What is asked of the bucket, and what it answers.
+//! Bucket operations and their results.
 //!
-//! Only names that are not there yet are written, so every object is written once. No failure says
-//! whether an operation was done, or whether it still will be.
+//! Every write is a conditional PUT to a key that does not exist yet, so objects are immutable.
+//! After a failure it is unknown whether the operation was applied, or may still be applied later.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-/// An operation on the bucket, numbered by the node.
+/// The id of a bucket operation, assigned by the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketTicket(pub u64);
 
-/// One operation on the bucket.
+/// An operation on the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum BucketOp {
-    /// Creates an object if there is none of this name: [`BucketOutcome::Done`] or
-    /// [`BucketOutcome::Exists`].
+    /// A conditional PUT, which creates the object only if the key does not exist. Yields
+    /// [`BucketOutcome::Done`] or [`BucketOutcome::Exists`].
     Create {
-        /// Its name.
+        /// The object key.
         key: String,
-        /// What is in it, one after the other.
+        /// The content, as buffers to be concatenated.
         data: Vec<Bytes>,
     },
-    /// Reads an object: [`BucketOutcome::Bytes`] or [`BucketOutcome::Absent`].
+    /// A GET of a whole object. Yields [`BucketOutcome::Bytes`] or [`BucketOutcome::Absent`].
     Get {
-        /// Its name.
+        /// The object key.
         key: String,
     },
-    /// Reads a part of an object: [`BucketOutcome::Bytes`], fewer than asked only at its end, or
-    /// [`BucketOutcome::Absent`].
+    /// A ranged GET. Yields [`BucketOutcome::Bytes`], which is short only at the end of the object,
+    /// or [`BucketOutcome::Absent`].
     Read {
-        /// Its name.
+        /// The object key.
         key: String,
-        /// Where to begin.
+        /// The position of the first byte.
         position: u64,
-        /// How many bytes at most.
+        /// The maximum number of bytes to read.
         length: u32,
     },
-    /// Lists the objects whose names begin with a folder's and `/`: [`BucketOutcome::Keys`].
+    /// A LIST of the keys that start with `folder` followed by `/`. Yields [`BucketOutcome::Keys`].
     List {
-        /// The folder.
+        /// The key prefix, without the trailing `/`.
         folder: String,
     },
-    /// Deletes an object, if it is there: [`BucketOutcome::Done`].
+    /// A DELETE of an object, which need not exist. Yields [`BucketOutcome::Done`].
     Delete {
-        /// Its name.
+        /// The object key.
         key: String,
     },
 }
 
 impl BucketOp {
-    /// Asks whether an object is there, without its bytes.
+    /// Returns an operation that checks whether an object exists by reading its first byte.
     #[must_use]
     pub const fn look_for(key: String) -> Self {
         Self::Read { key, position: 0, length: 1 }
     }
 
-    /// The object or the folder.
+    /// Returns the object key, or the prefix of a LIST.
     #[must_use]
     pub fn key(&self) -> &str {
         match self {
@@ -69,7 +69,7 @@ impl BucketOp {
         }
     }
 
-    /// What it does, in a word.
+    /// Returns the name of the operation.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -82,34 +82,34 @@ impl BucketOp {
     }
 }
 
-/// What an operation brought.
+/// The outcome of a bucket operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum BucketOutcome {
-    /// It is done.
+    /// The operation succeeded.
     Done,
-    /// There is an object of this name. Whoever wanted to create it may have done so: a request that
-    /// is repeated on its way meets its own object.
+    /// The key already exists. The caller may have created the object itself: a PUT that is retried
+    /// in transit finds the object from its first attempt.
     Exists,
-    /// There is none.
+    /// The object does not exist.
     Absent,
-    /// What is in an object.
+    /// The bytes that were read.
     Bytes(Bytes),
-    /// Names, ascending.
+    /// The listed keys, in ascending order.
     Keys(Vec<String>),
 }
 
 impl BucketOutcome {
-    /// What was read, if anything was.
+    /// Returns the bytes that were read, if any.
     #[must_use]
     pub fn into_bytes(self) -> Option<Bytes> {
         if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
     }
 }
 
-/// The bucket did not say what became of an operation: it may be done, or be done later.
+/// The outcome of an operation is unknown. It may have been applied, or may be applied later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, thiserror::Error)]
-#[error("the bucket has not answered")]
+#[error("the outcome of the bucket operation is unknown")]
 pub struct BucketSilent;
 
-/// How an operation ended.
+/// The result of a bucket operation.
 pub type BucketResult = Result<BucketOutcome, BucketSilent>;

@@ -1,6 +1,7 @@
-//! Operations that are tried until the bucket has said what became of them.
+//! Retries bucket operations until their outcome is known.
 //!
-//! A creation is of a name that nobody else writes anything different to: whatever is there is it.
+//! A conditional PUT here targets a key that only ever gets one value, so an existing object means
+//! success.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +13,12 @@ use crate::time::Timestamp;
 struct Errand<P> {
     purpose: P,
     op: BucketOp,
-    /// Nobody knows whether the object was created: it is looked for.
+    /// Whether the outcome of the PUT is unknown, so that the next attempt is a GET of the key.
     looks: bool,
     pause: Pause,
 }
 
-/// Operations, each with what it is for.
+/// Operations that are retried, each tagged with its purpose.
 #[derive(Clone, Debug)]
 pub(super) struct Errands<P> {
     open: BTreeMap<u64, Errand<P>>,
@@ -36,7 +37,7 @@ impl<P> Errands<P> {
         self.due.insert((Timestamp::default(), self.last));
     }
 
-    /// Gives some up: nobody hears of their ends.
+    /// Cancels the operations whose purpose matches. Their results are dropped.
     pub(super) fn forget(&mut self, is_over: impl Fn(&P) -> bool) {
         self.open.retain(|_, errand| !is_over(&errand.purpose));
         self.due.retain(|(_, number)| self.open.contains_key(number));
@@ -46,7 +47,7 @@ impl<P> Errands<P> {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// The next operation, with the number that its answer is to have.
+    /// Returns the next operation that is due, with the id to pass back with its result.
     pub(super) fn op(&mut self, now: Timestamp) -> Option<(u64, BucketOp)> {
         self.next_timeout().filter(|at| *at <= now)?;
         let (_, number) = self.due.pop_first()?;
@@ -54,7 +55,8 @@ impl<P> Errands<P> {
         Some((number, if *looks { BucketOp::look_for(op.key().into()) } else { op.clone() }))
     }
 
-    /// Takes an answer; what has come of the errand, if it is over.
+    /// Handles the result of an attempt. Returns the purpose and outcome if the operation is
+    /// complete.
     pub(super) fn answered(
         &mut self,
         now: Timestamp,
@@ -66,7 +68,7 @@ impl<P> Errands<P> {
         let outcome = match result {
             Ok(outcome) if !is_creation => outcome,
             Ok(BucketOutcome::Done | BucketOutcome::Bytes(_)) => BucketOutcome::Done,
-            // "Exists" is also said when two requests for one name met, and neither was done.
+            // `Exists` is also returned when two PUTs of one key conflict and neither succeeds.
             doubt => {
                 errand.looks = is_creation && doubt != Ok(BucketOutcome::Absent);
                 self.due.insert((errand.pause.next(now), number));
@@ -85,7 +87,7 @@ mod tests {
     const LATER: Timestamp = Timestamp(1 << 40);
 
     #[test]
-    fn a_creation_is_over_only_when_its_object_was_seen() {
+    fn put_completes_only_after_its_object_is_read_back() {
         let mut errands = Errands::new();
         errands.push((), BucketOp::Create { key: "a".into(), data: alloc::vec![] });
         for (name, result, is_over) in [
@@ -98,7 +100,7 @@ mod tests {
             let (number, op) = errands.op(LATER).unwrap();
             assert_eq!(op.name(), name);
             assert_eq!(errands.answered(Timestamp(0), number, result).is_some(), is_over);
-            assert_eq!(errands.op(Timestamp(0)), None, "not without a pause");
+            assert_eq!(errands.op(Timestamp(0)), None, "a retry must wait for the backoff");
         }
     }
 }

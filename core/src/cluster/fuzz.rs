@@ -1,4 +1,4 @@
-//! Body of a fuzz target (`core/fuzz/`), compiled with every build and run by a test.
+//! The body of a fuzz target in `core/fuzz/`. It is compiled in every build and run by a test.
 
 use bytes::Bytes;
 
@@ -11,8 +11,8 @@ use super::{Known, Life};
 use crate::batch::join;
 use crate::meta::assignment;
 
-/// Reads bytes as an object of a bucket, and as the content of each kind. Entries of the metadata are the
-/// same when they are written and read again, and can be applied.
+/// Decodes `data` as a bucket object and as the content of each object kind. Checks that metadata
+/// entries survive a round trip and can be applied.
 pub fn read_any_object(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
     let stamp = Stamp { kind: Kind::Volume, writer: Life(0), nonce: 0 };
@@ -34,7 +34,7 @@ pub fn read_any_object(data: &[u8]) {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn thousands_of_random_inputs_pass() {
+    fn object_decoders_do_not_panic_on_random_input() {
         crate::testing::noise(4_000, super::read_any_object);
     }
 }

@@ -1,7 +1,9 @@
-//! How one member tells another how long the metadata are, and so finds out whether it reaches it.
+//! The ping with which a broker announces the end of the metadata chain to another broker and tests
+//! that it is reachable.
 //!
-//! It is a ListOffsets of a replica for the metadata's topic, with their end in place of a timestamp: every
-//! listener carries that, and nobody else sends it. Nothing in it is believed. Who gets it reads the bucket.
+//! A ping is a replica's ListOffsets request for the metadata topic, with the end of the chain in
+//! the timestamp field. Every listener accepts ListOffsets, and no client sends this form. The
+//! content is only a hint: the receiver reads the metadata from the bucket.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -11,10 +13,10 @@ use super::NodeId;
 use crate::types::METADATA_TOPIC;
 use crate::wire::{Request, Response};
 
-/// The request's version.
+/// The ListOffsets version of a ping.
 pub(crate) const VERSION: i16 = 7;
 
-/// The greeting of a member that has read the metadata below `end`.
+/// Builds the ping of a broker that has read the metadata objects below `end`.
 pub(crate) fn request(from: NodeId, end: u64) -> Request {
     let partition = ListOffsetsPartition { timestamp: end.cast_signed(), ..Default::default() };
     let topic = ListOffsetsTopic {
@@ -26,7 +28,7 @@ pub(crate) fn request(from: NodeId, end: u64) -> Request {
     Request::ListOffsets(ListOffsetsRequestData { replica_id: from, topics, ..Default::default() })
 }
 
-/// Where the metadata end, if a request is a greeting.
+/// Returns the announced end of the metadata chain if `request` is a ping.
 pub(crate) fn read(request: &Request) -> Option<u64> {
     let Request::ListOffsets(ListOffsetsRequestData { replica_id: 0.., topics, .. }) = request
     else {
@@ -36,7 +38,7 @@ pub(crate) fn read(request: &Request) -> Option<u64> {
     u64::try_from(topic.partitions.first()?.timestamp).ok()
 }
 
-/// The answer.
+/// Builds the response to a ping.
 pub(crate) fn response() -> Response {
     Response::ListOffsets(ListOffsetsResponseData::default())
 }

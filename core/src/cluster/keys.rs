@@ -1,15 +1,16 @@
-//! Names of objects.
+//! Object keys.
 //!
 //! ```text
-//! metadata/NUMBER                               the chain that all members write
-//! volumes/NUMBER                                a run of that chain as one object
-//! lives/LIFE/journal/NUMBER                     the chain of one life of a member
-//! lives/LIFE/checkpoint/NUMBER                  what the journal says below that number
-//! segments/TOPIC/PARTITION/BASE-EPOCH-NUMBER    batches of one log
-//! segments/TOPIC/PARTITION/known-EPOCH-NUMBER   its producers and aborted transactions
+//! metadata/NUMBER                               the metadata chain, written by all brokers
+//! volumes/NUMBER                                a bundle of consecutive metadata objects
+//! lives/INCARNATION/journal/NUMBER              the journal of one broker incarnation
+//! lives/INCARNATION/checkpoint/NUMBER           a checkpoint of that journal below NUMBER
+//! segments/TOPIC/PARTITION/BASE-EPOCH-NUMBER    a remote segment
+//! segments/TOPIC/PARTITION/known-EPOCH-NUMBER   a log's producers and aborted transactions
 //! ```
 //!
-//! A life begins with two digits that spread: stores share out load by the fronts of names.
+//! `INCARNATION` starts with two hex digits of a hash, because object stores partition load by key
+//! prefix.
 
 use alloc::format;
 use alloc::string::String;
@@ -18,92 +19,95 @@ use super::Life;
 use crate::file::FilePath;
 use crate::types::{Offset, PartitionId, TopicId};
 
-/// The folder of a life's objects.
+/// Returns the key prefix of an incarnation's objects.
 pub(super) fn life(life: Life) -> String {
     let spread = life.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
     format!("lives/{spread:02x}-{}", life.0)
 }
 
-/// An object of a life's journal.
+/// Returns the key of a journal object.
 pub(super) fn journal(of: Life, number: u64) -> String {
     format!("{}/journal/{number:020}", life(of))
 }
 
-/// A checkpoint of a life, by the first number that it does not cover.
+/// Returns the key of a checkpoint, which is named after the first journal object that it does not
+/// cover.
 pub(super) fn checkpoint(of: Life, number: u64) -> String {
     format!("{}/checkpoint/{number:020}", life(of))
 }
 
-/// An object of the chain of metadata.
+/// Returns the key of a metadata object.
 pub(super) fn metadata(number: u64) -> String {
     format!("metadata/{number:020}")
 }
 
-/// Batches of a log. `epoch` and `number` belong to whoever wrote them, so nobody else does.
+/// Returns the key of a remote segment. `epoch` and `number` are specific to the writer, so no
+/// other broker writes this key.
 pub(super) fn segment(id: PartitionId, base: Offset, epoch: i32, number: u64) -> String {
     format!("{}/{base:020}-{epoch}-{number}", log(id))
 }
 
-/// Before the names of objects where files are named.
+/// The prefix that marks a file path as an object key.
 const OBJECT: &str = "bucket://";
 
-/// An object with so many bytes of batches, as readers of files name it.
+/// Returns the file path by which readers refer to an object that holds `bytes` bytes of batches.
 pub(super) fn path(key: &str, bytes: u64) -> FilePath {
     FilePath::from(format!("{OBJECT}{key}#{bytes}"))
 }
 
-/// The object that a file's name stands for, and its bytes of batches.
+/// Parses a file path into an object key and the size of its batches.
 pub(super) fn object(path: &FilePath) -> Option<(&str, u64)> {
     let (key, bytes) = path.as_str().strip_prefix(OBJECT)?.rsplit_once('#')?;
     Some((key, bytes.parse().ok()?))
 }
 
-/// What is known of a log, by the leader of this epoch.
+/// Returns the key of a log state snapshot written by the leader of `epoch`.
 pub(super) fn known(id: PartitionId, epoch: i32, number: u64) -> String {
     format!("{}/known-{epoch}-{number}", log(id))
 }
 
-/// The epoch of the leader that wrote an object of a log.
+/// Returns the epoch of the leader that wrote an object of a log.
 pub(super) fn epoch_of(key: &str) -> Option<i32> {
     key.rsplit('-').nth(1)?.parse().ok()
 }
 
-/// The folder of a log's objects.
+/// Returns the key prefix of a log's objects.
 pub(super) fn log(id: PartitionId) -> String {
     format!("{}/{}", topic(id.topic_id), id.partition)
 }
 
-/// The folder of a topic's logs.
+/// Returns the key prefix of a topic's logs.
 pub(super) fn topic(id: TopicId) -> String {
     format!("segments/{:032x}", id.0)
 }
 
-/// A volume of the metadata.
+/// Returns the key of a metadata bundle.
 pub(super) fn volume(number: u64) -> String {
     format!("volumes/{number:020}")
 }
 
-/// A name that nobody else uses, to try the bucket with.
+/// Returns a unique key for probing the bucket.
 pub(super) fn probe(nonce: u128) -> String {
     format!("probes/{nonce:032x}")
 }
 
-/// What the names in a life's folder say.
+/// The state of an incarnation's journal, derived from a LIST of its prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Found {
     /// The newest checkpoint.
     pub(super) checkpoint: Option<u64>,
-    /// The first number of its journal that is missing, or was when the names were listed.
+    /// The first journal object number that was missing at the time of the LIST.
     pub(super) end: u64,
 }
 
 impl Found {
-    /// Whether the life went on behind a number: a seal there is on deleted ground, and none.
+    /// Returns whether a checkpoint covers `number`. If so, the original object was deleted, and a
+    /// seal at that number is invalid.
     pub(super) fn has_passed(&self, number: u64) -> bool {
         self.checkpoint > Some(number)
     }
 
-    /// Reads the names, ascending, of a life's folder.
+    /// Parses the keys under an incarnation's prefix, given in ascending order.
     pub(super) fn read(of: Life, keys: &[String]) -> Self {
         let folder = life(of);
         let number = |key: &str, kind: &str| {
@@ -111,7 +115,7 @@ impl Found {
             rest.parse::<u64>().ok()
         };
         let checkpoint = keys.iter().filter_map(|key| number(key, "/checkpoint/")).max();
-        // What a checkpoint covers was there, and may be deleted.
+        // The objects that a checkpoint covers existed, but may have been deleted.
         let mut end = checkpoint.unwrap_or(0);
         for found in keys.iter().filter_map(|key| number(key, "/journal/")) {
             if found == end {
@@ -129,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_journal_is_its_first_missing_number_behind_the_checkpoint() {
+    fn journal_ends_at_first_missing_object_after_checkpoint() {
         let of = Life(7);
         for (checkpoints, numbers, checkpoint, end) in [
             (&[][..], &[][..], None, 0),

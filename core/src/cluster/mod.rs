@@ -1,18 +1,18 @@
-//! What a node of a cluster and the world around it tell each other (docs/decisions/0015).
+//! The inputs and outputs of a clustered node (docs/decisions/0015).
 //!
-//! A *member* ([`Node::member`](crate::node::Node::member)) leads what it is told to lead. Who leads
-//! what, and the records that are committed, are kept outside: by a store that takes an append only
-//! from the newest leader. A node that is no member knows nothing of this; it leads everything.
+//! A *clustered* node ([`Node::member`](crate::node::Node::member)) leads the partitions that are
+//! assigned to it. Leadership and committed records are kept in a shared store that accepts appends
+//! only from the newest leader. A standalone node uses none of this and leads every partition.
 //!
-//! A node [in a bucket](crate::node::Node::in_bucket) brings that store along:
+//! A [bucket-backed](crate::node::Node::in_bucket) node implements that store itself:
 //!
-//! | room | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`chain`] | the journal of a member's life, and its seal |
-//! | [`logs`] | checkpoints, the objects of a log, takeovers |
-//! | [`metadata`] | who is there and who leads what |
-//! | [`membership`] | all of these as one machine |
-//! | [`moving`] | a data directory into a bucket, and out again |
+//! | [`chain`] | the journal of a broker incarnation, and its seal |
+//! | [`logs`] | checkpoints, remote segments, takeovers |
+//! | [`metadata`] | live brokers and partition leaders |
+//! | [`membership`] | the state machine that combines these |
+//! | [`moving`] | migration of a data directory into and out of a bucket |
 
 mod bucket;
 mod chain;
@@ -42,11 +42,12 @@ use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 use crate::wire::Response;
 
-/// One life of a member, from its start to its end: the number of the metadata that announced it.
+/// One incarnation of a broker, from joining the cluster until it leaves or is sealed. The value is
+/// the number of the metadata object in which it joined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life(pub u64);
 
-/// How long to wait after failures that follow each other.
+/// Exponential backoff after consecutive failures.
 #[derive(Clone, Copy, Debug, Default)]
 struct Pause {
     failures: u32,
@@ -56,7 +57,7 @@ impl Pause {
     const FIRST_MS: u64 = 10;
     const DOUBLED_MAX: u32 = 6;
 
-    /// When to try again after one more failure.
+    /// Records a failure and returns the time of the next attempt.
     fn next(&mut self, now: Timestamp) -> Timestamp {
         let ms = Self::FIRST_MS << self.failures.min(Self::DOUBLED_MAX);
         self.failures += 1;
@@ -64,30 +65,30 @@ impl Pause {
     }
 }
 
-/// `node.id` of a member.
+/// The `node.id` of a broker.
 pub type NodeId = i32;
 
-/// Where clients and other members find a member.
+/// The address at which clients and other brokers reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
-    /// Its `node.id`.
+    /// The broker's `node.id`.
     pub id: NodeId,
-    /// Its advertised host.
+    /// The advertised host.
     pub host: String,
-    /// Its advertised port.
+    /// The advertised port.
     pub port: i32,
 }
 
-/// Where a member over a bucket is found, by each of its listeners.
+/// The advertised endpoints of a bucket-backed broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Contact {
-    /// Its `node.id`.
+    /// The broker's `node.id`.
     pub id: NodeId,
-    /// The host of its first listener.
+    /// The host of the first listener.
     pub host: String,
-    /// The port of that.
+    /// The port of the first listener.
     pub port: i32,
-    /// All its advertised listeners, as `advertised.listeners` has them.
+    /// All advertised listeners, in the format of `advertised.listeners`.
     pub listeners: String,
 }
 
@@ -97,178 +98,179 @@ impl From<&Contact> for Member {
     }
 }
 
-/// How far the bucket is behind a member.
+/// The lag of the bucket behind a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// Bytes of changes that are not committed.
+    /// The size of the uncommitted changes, in bytes.
     pub bytes: u64,
-    /// How long the oldest of them has waited.
+    /// The age of the oldest uncommitted change, in ms.
     pub ms: u64,
-    /// Bytes of its journal that no checkpoint has begun to cover.
+    /// The bytes written to the journal since the last checkpoint began.
     pub tail_bytes: u64,
 }
 
-/// Who leads a partition.
+/// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
-    /// The leader.
+    /// The leader's node id.
     pub node: NodeId,
-    /// Its epoch; every change of leader, also to the same node, has a higher one. For a partition
-    /// of `__transaction_state` it is the coordinator epoch.
+    /// The leader epoch. It increases with every leader change, even to the same node. For a
+    /// partition of `__transaction_state` it is also the coordinator epoch.
     pub epoch: i32,
 }
 
-/// A topic, and who leads its partitions.
+/// A topic and the leaders of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PlacedTopic {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// Its own settings.
+    /// The topic-level config overrides.
     pub configs: Vec<(String, String)>,
-    /// The leaders of partitions `0..`.
+    /// The leaders, indexed by partition.
     pub leaders: Vec<Leader>,
 }
 
-/// Who is there and who leads what, as of some time. Older news of a partition (by its epoch) are
-/// ignored, so these may arrive in any order.
+/// A snapshot of the live brokers and partition leaders. A leader with a stale epoch is ignored, so
+/// snapshots may arrive in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Placement {
-    /// All members.
+    /// All live brokers.
     pub members: Vec<Member>,
     /// All topics.
     pub topics: Vec<PlacedTopic>,
 }
 
-/// A partition that this node leads from now on, with everything that was committed of it.
+/// The assignment of a partition's leadership to this node, with the committed log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lead {
     /// The partition.
     pub partition: PartitionId,
-    /// The epoch of this leadership.
+    /// The leader epoch.
     pub epoch: i32,
-    /// First readable offset.
+    /// The log start offset.
     pub log_start: Offset,
     /// Every committed batch, in order.
     pub batches: Vec<StoredBatch>,
 }
 
-/// A change of a partition that is on this node's disk and wants to be committed.
+/// A change to a partition that is on the local disk and has yet to be committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedChange {
     /// The partition.
     pub partition: PartitionId,
-    /// The epoch of the leadership that made the change.
+    /// The leader epoch at which the change was made.
     pub epoch: i32,
-    /// What changed.
+    /// The change.
     pub what: Change,
 }
 
-/// What changed.
+/// A change to a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A batch was appended.
     Append(StoredBatch),
-    /// The first readable offset moved up.
+    /// The log start offset advanced.
     LogStart(Offset),
 }
 
-/// The changes of one turn, numbered by the node, ascending; answered in that order.
+/// Identifies the changes of one turn. The node assigns ascending ids and expects confirmations in
+/// the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfirmId(pub u64);
 
-/// A request to another member, numbered by the node.
+/// The id of an inter-broker request, assigned by the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerRequestId(pub u64);
 
-/// Why a request to another member has no answer.
+/// The reason why an inter-broker request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum PeerError {
     /// The connection was lost, or `request.timeout.ms` passed. The request may have been
     /// applied, or may still arrive.
-    #[error("no answer")]
+    #[error("connection lost or request timed out")]
     Disconnected,
-    /// The member does not know this version of the request; nothing was applied.
-    #[error("the version is not supported")]
+    /// The broker does not support this request version. Nothing was applied.
+    #[error("unsupported request version")]
     UnsupportedVersion,
 }
 
-/// What only a member is told.
+/// An input that only a clustered node receives.
 #[derive(Clone, Debug)]
 pub enum ClusterInput {
-    /// Who leads what.
+    /// The current brokers and partition leaders.
     Placement(Arc<Placement>),
-    /// This node leads a partition.
+    /// This node becomes the leader of a partition.
     Lead(Lead),
-    /// What [`ClusterOutput::Confirm`] asked for is committed, but for the changes of these
-    /// partitions: somebody else leads them now.
+    /// The changes of a [`ClusterOutput::Confirm`] are committed, except those of the `fenced`
+    /// partitions, which now have another leader.
     Confirmed {
-        /// What was asked for.
+        /// The id from the confirmation request.
         id: ConfirmId,
-        /// Partitions whose changes were refused.
+        /// The partitions whose changes were rejected.
         fenced: Vec<PartitionId>,
     },
-    /// The end of a [`ClusterOutput::Request`]; exactly one for each.
+    /// The completion of a [`ClusterOutput::Request`]. Each request completes exactly once.
     Answer {
-        /// The request.
+        /// The request id.
         id: PeerRequestId,
-        /// Its answer.
+        /// The response, or the reason why there is none.
         result: Result<Response, PeerError>,
     },
-    /// The end of a [`ClusterOutput::Bucket`]; exactly one for each.
+    /// The completion of a [`ClusterOutput::Bucket`]. Each operation completes exactly once.
     Bucket {
-        /// The operation.
+        /// The ticket of the operation.
         ticket: BucketTicket,
-        /// How it ended.
+        /// The result of the operation.
         result: BucketResult,
     },
-    /// Producer ids for this node alone.
+    /// A block of producer ids reserved for this node.
     ProducerIds {
-        /// The first.
+        /// The first id of the block.
         first: ProducerId,
-        /// How many; 0 when there are none to be had now.
+        /// The number of ids; 0 if none are available now.
         count: i64,
     },
 }
 
-/// What only a member asks for.
+/// An output that only a clustered node produces.
 #[derive(Clone, Debug)]
 pub enum ClusterOutput {
-    /// Commit what one turn changed; [`ClusterInput::Confirmed`] answers. Nothing that depends on
-    /// it leaves the node before.
+    /// Commit the changes of one turn, and complete with [`ClusterInput::Confirmed`]. Nothing that
+    /// depends on the changes leaves the node until then.
     Confirm {
-        /// Comes back with the answer.
+        /// The id to return with the confirmation.
         id: ConfirmId,
-        /// The changes, in order; of one partition always at one epoch.
+        /// The changes, in order. All changes to one partition have the same epoch.
         changes: Vec<SharedChange>,
     },
-    /// Perform an operation on the bucket; [`ClusterInput::Bucket`] ends it.
+    /// Perform a bucket operation, and complete with [`ClusterInput::Bucket`].
     Bucket {
-        /// Comes back with the result.
+        /// The ticket to return with the result.
         ticket: BucketTicket,
-        /// What to do.
+        /// The operation.
         op: BucketOp,
     },
-    /// Send a request to another member; [`ClusterInput::Answer`] ends it.
+    /// Send a request to another broker, and complete with [`ClusterInput::Answer`].
     Request {
-        /// Comes back with the answer.
+        /// The id to return with the response.
         id: PeerRequestId,
-        /// Whom to.
+        /// The destination broker.
         to: NodeId,
         /// The request's version.
         version: i16,
         /// The request.
         request: alloc::boxed::Box<crate::wire::Request>,
     },
-    /// The node cannot lead a partition any more (its disk takes no changes until a restart):
-    /// somebody, maybe this node again, is to lead it at a higher epoch.
+    /// The node can no longer lead a partition, because its disk accepts no writes until a restart.
+    /// A new leader, possibly the same node, must be chosen at a higher epoch.
     Resigned {
         /// The partition.
         partition: PartitionId,
-        /// The epoch of the leadership that ends.
+        /// The leader epoch that ends.
         epoch: i32,
     },
-    /// A block of producer ids is wanted; [`ClusterInput::ProducerIds`] answers.
+    /// Allocate a block of producer ids, and complete with [`ClusterInput::ProducerIds`].
     WantProducerIds,
 }

@@ -1,4 +1,4 @@
-//! The metadata of a bucket, for whoever looks on and is no member.
+//! Read-only access to the metadata in a bucket, without joining the cluster.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -14,22 +14,22 @@ use crate::cluster::{BucketOp, BucketOutcome, Leader, Life, keys};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicName};
 
-/// Follows the metadata.
+/// A reader that follows the metadata chain.
 #[derive(Clone, Debug, Default)]
 pub struct Observer {
     state: State,
-    /// Lives that have ended since somebody asked for their seals.
+    /// Ended incarnations that `next_ended` has not yet returned.
     ended: BTreeSet<Life>,
 }
 
 impl Observer {
-    /// The name of the next object.
+    /// Returns the key of the next metadata object.
     #[must_use]
     pub fn next_key(&self) -> String {
         keys::metadata(self.state.next())
     }
 
-    /// Takes the next object; `false` when it cannot be read.
+    /// Applies the next metadata object. Returns `false` if it cannot be decoded or applied.
     pub fn take(&mut self, object: &Bytes) -> bool {
         let Ok((stamp, content)) = object::unpack(object) else { return false };
         let entries = entry::decode(&content).ok().filter(|_| stamp.kind == Kind::Metadata);
@@ -43,7 +43,8 @@ impl Observer {
         entries.is_some_and(|entries| self.state.apply(stamp.writer, entries).is_ok())
     }
 
-    /// A life that has ended since the last call, and the name of the first seal in its journal.
+    /// Returns an ended incarnation that has not been returned before, with the key of the first
+    /// seal in its journal.
     pub fn next_ended(
         &mut self,
         look: impl Fn(BucketOp) -> BucketOutcome,
@@ -59,7 +60,8 @@ impl Observer {
         Some((life, seal))
     }
 
-    /// The objects of logs that would be needed if all members died now, in a bucket that stands still.
+    /// Returns the keys of the log objects that recovery would need if all brokers crashed now. The
+    /// bucket must not change during the call.
     pub fn pieces(&self, look: impl Fn(BucketOp) -> BucketOutcome) -> BTreeSet<String> {
         let mut wanted = BTreeMap::new();
         for (node, joined) in self.state.members() {
@@ -84,7 +86,7 @@ impl Observer {
         names
     }
 
-    /// Every partition, with its topic's name and who leads it.
+    /// Returns every partition with its topic name and leader.
     pub fn leaders(&self) -> impl Iterator<Item = (&TopicName, PartitionId, Option<Leader>)> {
         self.state.partitions().iter().filter_map(|(id, placed)| {
             let leader = placed.leader.map(|node| Leader { node, epoch: placed.epoch });

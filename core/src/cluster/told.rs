@@ -1,4 +1,5 @@
-//! What a node in a bucket hears from its own part in the cluster, and no driver can say.
+//! Events that a bucket-backed broker receives from its membership state machine. A driver cannot
+//! send these.
 
 use alloc::vec::Vec;
 
@@ -9,66 +10,70 @@ use crate::file::Elsewhere;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, PartitionId};
 
-/// A change of the metadata that a node asks for, numbered by the node.
+/// The id of a proposed metadata change, assigned by the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ProposalId(pub(crate) u64);
 
-/// What of a log is not given to its leader, but left where it is.
+/// The prefix of a log that stays in remote segments instead of being copied to a new leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Earlier {
-    /// The files that it is in, ascending.
+    /// The remote segments, in offset order.
     pub(crate) segments: Vec<Elsewhere>,
-    /// The offset behind them.
+    /// The offset after the last segment.
     pub(crate) end: Offset,
-    /// Below this offset compaction may have left holes.
+    /// The offset below which compaction may have left gaps.
     pub(crate) holes_end: Offset,
-    /// What is known of them without reading them.
+    /// The log state as of `end`.
     pub(crate) known: Known,
 }
 
-/// New objects of a log, in place of those that have the same offsets.
+/// New remote segments of a log. They replace any segments with the same offsets.
 #[derive(Clone, Debug)]
 pub(crate) struct Stored {
-    /// The partition, and the epoch of its leadership.
+    /// The partition and its leader epoch.
     pub(crate) of: (PartitionId, i32),
     pub(crate) segments: Vec<Elsewhere>,
-    /// The offset behind them.
+    /// The offset after the last segment.
     pub(crate) end: Offset,
-    /// If they were compacted: of the aborted transactions whose markers were there, these are left.
+    /// If the segments result from compaction, the remaining aborted transactions whose markers are
+    /// in their range.
     pub(crate) aborted: Option<Vec<AbortedTxn>>,
 }
 
-/// News for the node.
+/// An event from the membership state machine to the broker.
 #[derive(Clone, Debug)]
 pub(crate) enum Told {
-    /// What any member is told.
+    /// An input that any clustered broker can receive.
     Input(ClusterInput),
-    /// Records of the metadata that all members share, in the order in which all of them get them.
+    /// Committed metadata records. All brokers receive them in the same order.
     Metadata {
-        /// The offset of the first.
+        /// The offset of the first record.
         offset: Offset,
         records: Vec<Bytes>,
-        /// What they were asked for by, if that was this node.
+        /// The proposal that produced the records, if this broker made it.
         proposal: Option<ProposalId>,
     },
-    /// A change of the metadata came to nothing: somebody else changed the same meanwhile.
+    /// A proposal was rejected because another broker made a conflicting change first.
     Refused(ProposalId),
-    /// Who is there, and the leaders of some partitions. The first says that the node may serve.
+    /// The live brokers, and the leaders of some partitions. The first such event allows the broker
+    /// to serve.
     Leaders { members: Vec<Member>, leaders: Vec<(PartitionId, Leader)> },
-    /// This node leads a partition, whose first batches may stay where they are.
+    /// This broker becomes the leader of a partition. A prefix of the log may stay in remote
+    /// segments.
     Lead(Lead, Option<Earlier>),
-    /// Logs that it leads have new objects.
+    /// Logs that this broker leads have new remote segments.
     Stored(Vec<Stored>),
-    /// Somebody else may lead these from now on; who does is not known yet.
+    /// These partitions may now have another leader, which is not yet known.
     Lose(Vec<PartitionId>),
-    /// The same of all that it leads: its life is over.
+    /// This incarnation has ended, so the broker loses all partitions that it leads.
     Fell,
-    /// All changes of a turn have their place in the journal, so whatever the node changes from here on
-    /// is committed only if they are. Its transaction coordinator may go ahead as if they were, as long
-    /// as nobody outside hears of it.
+    /// All changes of a turn are sequenced in the journal, so later changes can commit only if
+    /// these do. The transaction coordinator may proceed as if they were committed, provided that
+    /// nothing leaves the broker.
     InLine(ConfirmId),
-    /// An operator wants a partition led by the first of these that is there; by anybody, if by none.
+    /// An operator assigned a partition to these brokers. The first live one should lead it; if
+    /// none is live, any broker may.
     Assigned(PartitionId, Vec<NodeId>),
-    /// These members do not reach the others, and lead nothing meanwhile.
+    /// These brokers cannot reach the others and should lead no partitions until they can.
     Aside(Vec<NodeId>),
 }

@@ -1,4 +1,4 @@
-//! A bucket in memory that does what it is asked at once.
+//! An in-memory bucket that performs operations synchronously.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::cluster::{BucketOp, BucketOutcome};
 
-/// Objects.
+/// An in-memory object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bucket {
-    /// By name.
+    /// The objects by key.
     pub objects: BTreeMap<String, Bytes>,
 }
 
@@ -28,7 +28,7 @@ impl Bucket {
         outcome
     }
 
-    /// What an operation would bring.
+    /// Returns the outcome that an operation would have, without applying it.
     #[must_use]
     pub fn look(&self, op: &BucketOp) -> BucketOutcome {
         match (self.objects.get(op.key()), op) {
@@ -46,7 +46,7 @@ impl Bucket {
         }
     }
 
-    /// The objects in a folder and below it.
+    /// Returns the objects whose keys start with the given prefix followed by `/`.
     pub fn in_folder(&self, folder: &str) -> impl Iterator<Item = (&String, &Bytes)> {
         let front = alloc::format!("{folder}/");
         self.objects.range(front.clone()..).take_while(move |(key, _)| key.starts_with(&front))

@@ -1,4 +1,4 @@
-//! Files in memory. What is written is durable at once.
+//! In-memory files. Every write is immediately durable.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -9,23 +9,23 @@ use bytes::Bytes;
 
 use crate::io::{FileError, FileOp, FileOutcome, FileResult, FileRun};
 
-/// Whole files by their path below the data directory.
+/// File contents by path relative to the data directory.
 #[derive(Clone, Debug, Default)]
 pub struct Files(pub(crate) BTreeMap<String, Vec<u8>>);
 
-/// A position of a file as an index into it.
+/// Converts a file position to an index.
 fn index(position: u64) -> usize {
-    usize::try_from(position).expect("a file in memory is no larger than memory")
+    usize::try_from(position).expect("an in-memory file position fits in usize")
 }
 
 impl Files {
-    /// Bytes of memory that the contents take, room to grow included.
+    /// Returns the memory that the contents use in bytes, including spare capacity.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.0.values().map(Vec::capacity).sum()
     }
 
-    /// What an answer left in a file.
+    /// Reads a file region that a response refers to.
     #[must_use]
     pub fn read(&self, run: &FileRun) -> Option<Bytes> {
         let start = index(run.position);
@@ -37,7 +37,7 @@ impl Files {
     ///
     /// # Errors
     ///
-    /// [`FileError::NotFound`] where an operation needs a file that is not there.
+    /// Returns [`FileError::NotFound`] if the operation needs a file that does not exist.
     pub fn perform(&mut self, op: FileOp) -> FileResult {
         match op {
             FileOp::List { folder } => return Ok(FileOutcome::Names(self.list(folder.as_str()))),
@@ -79,8 +79,8 @@ impl Files {
         Ok(FileOutcome::Done)
     }
 
-    /// Does something to every file, in the order of their paths; those for which it is false are
-    /// deleted. For what people and disks do while no broker runs.
+    /// Calls `change` on every file in path order, and deletes the files for which it returns
+    /// `false`. Simulates operator actions and disk corruption while no broker is running.
     pub fn change(&mut self, mut change: impl FnMut(&str, &mut Vec<u8>) -> bool) {
         self.0.retain(|path, bytes| change(path, bytes));
     }

@@ -1,4 +1,5 @@
-//! Body of the fuzz target over whole connections, compiled with every build and run by a test.
+//! The body of the fuzz target for whole connections. It is compiled in every build and run by a
+//! test.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -17,17 +18,17 @@ use crate::wire::{
     split_frame,
 };
 
-/// The connection under test, and that of someone who behaves.
+/// The connection under test, and (next constant) the connection of a well-behaved client.
 const CONN: u64 = 9;
 const WITNESS: u64 = 1;
-/// How long a request may take before the next one is looked at, in virtual ms.
+/// The time to wait for a request before moving on to the next one, in virtual ms.
 const PATIENCE_MS: u64 = 1_000;
 
-/// A broker with a topic and a clock that stands still, for [`serve_any_connection`].
+/// Returns a broker with one topic and a stopped clock, for [`serve_any_connection`].
 ///
 /// # Panics
 ///
-/// When the topic cannot be created.
+/// Panics if the topic cannot be created.
 #[must_use]
 pub fn machine() -> Machine {
     let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
@@ -39,16 +40,17 @@ pub fn machine() -> Machine {
     let create = CreateTopicsRequestData::default().with_topics(Vec::from([topic]));
     let id = machine.send(WITNESS, 5, Request::CreateTopics(create));
     let created = machine.await_outcome(id, PATIENCE_MS);
-    assert!(matches!(created, Some(Outcome::Answer(_))), "a topic can be created");
+    assert!(matches!(created, Some(Outcome::Answer(_))), "failed to create the topic");
     machine
 }
 
-/// The bytes of one connection: frames with their sizes, as far as they are some. A copy of the
-/// broker serves them, and then someone else.
+/// Serves `data` as the size-prefixed frames of one connection, up to the first invalid frame, on a
+/// clone of `broker`. Then checks that the broker still serves another client.
 ///
 /// # Panics
 ///
-/// When the broker is at fault, gives an answer that its version cannot hold, or no longer serves.
+/// Panics if the broker reports a fatal error, produces a response that cannot be encoded in the
+/// request's version, or stops serving.
 pub fn serve_any_connection(broker: &Machine, data: &[u8]) {
     let mut machine = broker.clone();
     let limits = Limits::from(&machine.config);
@@ -62,12 +64,15 @@ pub fn serve_any_connection(broker: &Machine, data: &[u8]) {
     machine.input(Input::ConnectionClosed { conn: ConnId(CONN) });
     let good = Request::ApiVersions(ApiVersionsRequest::default());
     let id = machine.send(WITNESS, 3, good);
-    assert!(matches!(machine.take(id), Some(Response::ApiVersions(_))), "it serves others");
+    assert!(
+        matches!(machine.take(id), Some(Response::ApiVersions(_))),
+        "the broker must still serve other clients"
+    );
     machine.pass_ms(PATIENCE_MS);
     assert!(machine.faults.is_empty(), "{:?}", machine.faults);
 }
 
-/// Whether the connection stays open.
+/// Serves one frame. Returns whether the connection stays open.
 fn serve(machine: &mut Machine, frame: Bytes, limits: &Limits) -> bool {
     let Ok(decoded) = decode_request(frame, limits) else { return false };
     let version = decoded.header.version;
@@ -75,7 +80,7 @@ fn serve(machine: &mut Machine, frame: Bytes, limits: &Limits) -> bool {
     match machine.await_outcome(id, PATIENCE_MS) {
         Some(Outcome::Answer(response)) => {
             let written = encode_response(version, 1, &response, &mut BytesMut::new());
-            written.expect("an answer fits the version it was asked for in");
+            written.expect("the response can be encoded in the request's version");
             true
         }
         Some(Outcome::Silent) | None => true,
@@ -83,7 +88,8 @@ fn serve(machine: &mut Machine, frame: Bytes, limits: &Limits) -> bool {
     }
 }
 
-/// A connection's bytes to begin with: up to eight well-formed requests, or broken ones.
+/// Generates a seed input for the fuzzer: up to eight requests, well-formed for even seeds and
+/// malformed for odd ones.
 #[must_use]
 pub fn any_connection(seed: u64) -> Vec<u8> {
     let text = |text: &str| Vec::from([text.into()]);
@@ -112,13 +118,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_of_noise_are_served_or_closed() {
+    fn connections_with_random_bytes_are_served_or_closed() {
         let broker = machine();
         crate::testing::noise(300, |data| serve_any_connection(&broker, data));
     }
 
     #[test]
-    fn connections_of_requests_and_of_broken_ones_are_served_or_closed() {
+    fn connections_with_valid_or_malformed_requests_are_served_or_closed() {
         let broker = machine();
         (0..600).for_each(|seed| serve_any_connection(&broker, &any_connection(seed)));
     }

@@ -1,4 +1,5 @@
-//! The driver: inputs in, file operations performed, answers kept until they are taken.
+//! The in-memory driver. Feeds inputs to a node, performs its file operations and stores responses
+//! until they are taken.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
@@ -12,36 +13,36 @@ use crate::node::Node;
 use crate::time::{Now, Timestamp};
 use crate::wire::{Request, Response};
 
-/// Runs something and counts in it.
+/// A function that runs a closure and returns a measurement of it.
 pub type Meter = fn(&mut dyn FnMut()) -> u64;
 
-/// How a request ended.
+/// The outcome of a request.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// With an answer.
+    /// The node sent a response.
     Answer(Response),
-    /// Without one, as its protocol wants (Produce with acks=0).
+    /// The protocol requires no response (Produce with acks=0).
     Silent,
-    /// The node wants the connection closed.
+    /// The node requested that the connection be closed.
     Disconnect,
 }
 
-/// A node with its files and clock.
+/// A driver that owns a node, its files and its clock.
 #[derive(Clone, Debug)]
 pub struct Machine {
     /// The node.
     pub node: Node,
-    /// What it has written.
+    /// The node's files.
     pub files: Files,
-    /// Both clocks.
+    /// The monotonic and wall clock time.
     pub now: Now,
-    /// What the node was started with, and the next one will be.
+    /// The configuration of this node and of any node restarted from it.
     pub config: BrokerConfig,
-    /// Reasons of [`Output::Fault`], which a sound node never gives on these files.
+    /// The reasons from [`Output::Fault`]. A correct node reports none on these files.
     pub faults: Vec<String>,
-    /// Counts what it runs, when anything is to be counted.
+    /// An optional function that measures each step of the node.
     pub meter: Option<Meter>,
-    /// The sum of what it counted inside the node.
+    /// The sum of those measurements.
     pub counted: u64,
     outcomes: BTreeMap<RequestId, Outcome>,
     outputs: Vec<Output>,
@@ -49,7 +50,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// A node that has read its files and serves, at this time.
+    /// Starts a node on `files` at time `now` and runs it until it is serving.
     #[must_use]
     pub fn start(config: BrokerConfig, files: Files, now: Now) -> Self {
         let mut machine = Self {
@@ -68,20 +69,20 @@ impl Machine {
         machine
     }
 
-    /// A new node on what this one has written, as after `kill -9`.
+    /// Returns a new node started on a copy of this node's files, as after `kill -9`.
     #[must_use]
     pub fn crashed(&self) -> Self {
         Self::start(self.config.clone(), self.files.clone(), self.now)
     }
 
-    /// A new node after this one was stopped.
+    /// Stops this node cleanly and returns a new one started on its files.
     #[must_use]
     pub fn restarted(mut self) -> Self {
         self.input(Input::Stop);
         self.crashed()
     }
 
-    /// Gives an input and works off what follows from it, files included.
+    /// Handles an input and all resulting outputs, including file operations.
     pub fn input(&mut self, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
@@ -109,7 +110,7 @@ impl Machine {
         }
     }
 
-    /// Does what the node asks for; what it is to be told about that.
+    /// Performs an output. Returns the input that reports its completion, if any.
     fn follow(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::File { ticket, op } => {
@@ -120,7 +121,7 @@ impl Machine {
             }
             Output::Respond { id, mut response } => {
                 let whole = response.read_files(|run| self.files.read(run));
-                whole.expect("what an answer leaves in a file is there");
+                whole.expect("the file regions of a response exist");
                 self.outcomes.insert(id, Outcome::Answer(response));
             }
             Output::Silent { id } => {
@@ -135,14 +136,15 @@ impl Machine {
         None
     }
 
-    /// Lets time pass, with the ticks that are due in it.
+    /// Advances the clock by `ms`, delivering the ticks that become due.
     pub fn pass_ms(&mut self, ms: u64) {
         let end = self.now.at.after_ms(ms);
         while self.tick_until(end) {}
         self.move_to(end);
     }
 
-    /// Goes to the next timer that is due by `end`; whether there was one.
+    /// Advances to the next timer that is due by `end` and delivers its tick. Returns whether there
+    /// was one.
     fn tick_until(&mut self, end: Timestamp) -> bool {
         let Some(at) = self.node.next_timeout().filter(|at| *at <= end) else { return false };
         self.move_to(at.max(self.now.at) + 1);
@@ -157,7 +159,7 @@ impl Machine {
         self.now.at = self.now.at.max(at);
     }
 
-    /// Sends a request; its number.
+    /// Sends a request and returns its id.
     pub fn send(&mut self, conn: u64, version: i16, request: Request) -> RequestId {
         self.next_request += 1;
         let id = RequestId(self.next_request);
@@ -166,12 +168,12 @@ impl Machine {
         id
     }
 
-    /// How a request ended, if it has.
+    /// Takes the outcome of a request, if it has completed.
     pub fn take_outcome(&mut self, id: RequestId) -> Option<Outcome> {
         self.outcomes.remove(&id)
     }
 
-    /// The answer to a request, if it is there.
+    /// Takes the response to a request, if there is one.
     pub fn take(&mut self, id: RequestId) -> Option<Response> {
         match self.take_outcome(id)? {
             Outcome::Answer(response) => Some(response),
@@ -179,7 +181,7 @@ impl Machine {
         }
     }
 
-    /// How a request ends, waiting for it up to so many ms.
+    /// Advances the clock until a request completes or the timeout expires, and takes its outcome.
     pub fn await_outcome(&mut self, id: RequestId, patience_ms: u64) -> Option<Outcome> {
         let end = self.now.at.after_ms(patience_ms);
         loop {

@@ -1,9 +1,9 @@
-//! A node on files in memory, under a clock that only moves when told to.
+//! Runs a node on in-memory files with a manually advanced clock.
 //!
-//! [`Machine`] is the smallest driver there is: it performs every file operation at once, in
-//! order, and runs jobs where they arise. Recordings, benches and tests of the crate's public face
-//! are driven by it; nothing that serves is. What is in [`Files`] is durable, so that a crash is a
-//! new node on the same files.
+//! [`Machine`] is a minimal driver: it performs every file operation immediately and in order, and
+//! runs jobs inline. It drives recordings, benchmarks and tests of the crate's public API, and is
+//! not used by the server. Everything in [`Files`] is durable, so a crash is simulated by starting
+//! a new node on the same files.
 
 use crate::config::BrokerConfig;
 
@@ -16,7 +16,7 @@ pub use self::bucket::Bucket;
 pub use self::files::Files;
 pub use self::machine::{Machine, Meter, Outcome};
 
-/// Settings of a small node whose ids are the same each time.
+/// Returns the configuration of a small node that generates the same ids in every run.
 #[must_use]
 pub fn small() -> BrokerConfig {
     BrokerConfig {

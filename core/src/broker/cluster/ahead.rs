@@ -1,9 +1,12 @@
-//! The transaction coordinator of a member goes ahead of the bucket.
+//! Lets the transaction coordinator of a clustered broker proceed before the bucket has committed
+//! its records.
 //!
-//! A journal is committed in order. So a batch may follow the record that adds its partition, and a
-//! marker its decision, as soon as that has its place there: they share an object, where each would wait
-//! for one. Only the coordinator does so. High watermarks and groups wait for the commit, and so does
-//! whatever the coordinator says to anybody outside this node.
+//! A journal is committed in order. A batch can therefore follow the record that adds its
+//! partition, and a marker can follow its decision, as soon as that record is sequenced in the
+//! journal. They then share one object instead of each waiting for its own PUT.
+//!
+//! Only the transaction coordinator is pipelined. High watermarks and groups wait for the commit,
+//! and so does every coordinator output that leaves this broker.
 
 use alloc::vec::Vec;
 
@@ -12,7 +15,7 @@ use crate::cluster::ConfirmId;
 use crate::txn;
 
 impl<L: Listener> Broker<L> {
-    /// A turn has its place.
+    /// Lets the coordinator proceed past a turn that has been sequenced in the journal.
     pub(super) fn go_ahead(&mut self, id: ConfirmId) {
         let Some(cluster) = &mut self.cluster else { return };
         let Ok(at) = cluster.unconfirmed.binary_search_by_key(&id, |turn| turn.id) else { return };
@@ -35,35 +38,37 @@ impl<L: Listener> Broker<L> {
         self.complete(records);
     }
 
-    /// The newest turn that the coordinator has gone ahead of, unless it is confirmed by now.
+    /// Returns the newest turn that the coordinator has proceeded past, unless it has been
+    /// confirmed since.
     pub(crate) fn ahead_of(&self) -> Option<ConfirmId> {
         self.cluster.as_ref()?.ahead_of.filter(|id| !self.is_confirmed(*id))
     }
 
-    /// The same, of those that changed a transactional id.
+    /// Returns the newest unconfirmed turn that changed `transactional_id` and that the coordinator
+    /// has proceeded past.
     pub(crate) fn ahead_for(&self, transactional_id: &str) -> Option<ConfirmId> {
         let mut turns = self.cluster.as_ref()?.unconfirmed.iter();
         let turn = turns.rfind(|turn| turn.transactions.iter().any(|id| **id == *transactional_id));
         turn.map(|turn| turn.id)
     }
 
-    /// Whether it is known what became of a turn, and of all before it.
+    /// Returns whether the outcome of a turn, and of all earlier turns, is known.
     pub(crate) fn is_confirmed(&self, id: ConfirmId) -> bool {
         let oldest = self.cluster.as_ref().and_then(|cluster| cluster.unconfirmed.front());
         oldest.is_none_or(|oldest| oldest.id > id)
     }
 
-    /// Whether there are turns that it will ask to be committed in a moment.
+    /// Returns whether there are closed turns that will shortly be submitted for commit.
     pub(crate) fn has_turns_to_come(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| !cluster.closed_changes.is_empty())
     }
 
-    /// Says whether too much waits for the bucket.
+    /// Sets whether the backlog of writes to the bucket is over its limit.
     pub(crate) fn set_behind(&mut self, is_so: bool) {
         self.cluster.get_or_insert_default().is_behind = is_so;
     }
 
-    /// Whether producers are refused for that.
+    /// Returns whether Produce requests are rejected because of the bucket backlog.
     pub(crate) fn is_behind(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_behind)
     }

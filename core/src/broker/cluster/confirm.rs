@@ -1,4 +1,4 @@
-//! Turns that are on this node's disk, and wait for the store outside to take their changes.
+//! Turns that are on the local disk and wait for the shared store to commit their changes.
 
 use alloc::vec::Vec;
 
@@ -11,8 +11,8 @@ use crate::store::TurnId;
 use crate::types::PartitionId;
 
 impl<L: Listener> Broker<L> {
-    /// A turn is persisted here: its changes are to be confirmed. One without changes only keeps
-    /// its place behind those that are waiting.
+    /// Requests confirmation of a locally persisted turn. A turn without changes only queues behind
+    /// the unconfirmed turns, to preserve order.
     pub(in crate::broker) fn ask_to_confirm(&mut self, turn: TurnId, waiting: Vec<AfterTurn>) {
         self.begin_where_files_do(&waiting);
         let Some(cluster) = &mut self.cluster else { return };
@@ -42,8 +42,9 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The files of a log that was told to begin later begin there as soon as the turn is on disk:
-    /// a fetch from below has to be refused from then on, and not be answered with what is left.
+    /// Applies new log start offsets as soon as the turn is on the local disk, because the log's
+    /// files are trimmed at that point. A fetch below the new start must then be rejected instead
+    /// of being served from the remaining data.
     fn begin_where_files_do(&mut self, waiting: &[AfterTurn]) {
         for one in waiting {
             if let &AfterTurn::LogStart { partition, offset, .. } = one
@@ -54,8 +55,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The store outside has answered. What it refused was led by somebody else before it was
-    /// written here: that leadership is over.
+    /// Handles a confirmation from the shared store. A fenced partition had a new leader before the
+    /// change was written, so this broker stops leading it.
     pub(super) fn confirmed(&mut self, id: ConfirmId, fenced: Vec<PartitionId>) {
         let Some(cluster) = &mut self.cluster else { return };
         let Some(turn) = cluster.unconfirmed.iter_mut().find(|turn| turn.id == id) else { return };
@@ -63,7 +64,8 @@ impl<L: Listener> Broker<L> {
             turn.changed.iter().copied().filter(|(id, _)| fenced.contains(id)).collect();
         turn.answer = Some(fenced);
         for (partition, epoch) in refused {
-            // A newer leadership of this node has swept away the older one's changes already.
+            // If this broker leads at a newer epoch, the changes of the older epoch are already
+            // discarded.
             if self.partitions.get(&partition).is_some_and(|log| log.leader_epoch() == epoch) {
                 mark!(ConfirmFenced);
                 self.lose(partition);

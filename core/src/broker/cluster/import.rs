@@ -1,8 +1,9 @@
-//! Beginning to lead: the committed log comes in, and only then is the partition there.
+//! Becoming the leader of a partition. The committed log is written to the local store before the
+//! partition is opened.
 //!
-//! What this node's disk still holds of the partition may be behind what is committed, or hold a
-//! tail that never was: it goes first, and when nothing is on its way to its files any more the
-//! committed batches are written in turns of their own.
+//! Local data for the partition may lag the committed log or end in a tail that was never
+//! committed, so it is deleted first. Once no writes to its files are in flight, the committed
+//! batches are written in dedicated turns.
 
 use alloc::vec::Vec;
 
@@ -14,17 +15,17 @@ use crate::partition::Partition;
 use crate::store::{RecoveredLog, TurnId, summary_of};
 use crate::types::{PartitionId, TopicPartition};
 
-/// How long after a failure the import of a log is tried again, in ms.
+/// The delay before a failed log load is retried, in ms.
 const IMPORT_RETRY_MS: u64 = 100;
-/// Logs that are written at once.
+/// The maximum number of logs written concurrently.
 const WRITING_MAX: usize = 256;
-/// Logs that have to wait on, of which so many are looked at with one input.
+/// The maximum number of blocked loads examined per input.
 const BLOCKED_MAX: usize = 16;
-/// More than a log's creation, or a batch's entry, takes in the journal.
+/// An upper bound on the journal overhead of a log creation or of one batch.
 const ENTRY_BYTES: u64 = 320;
 
 impl<L: Listener> Broker<L> {
-    /// This node is to lead a partition.
+    /// Starts loading the log of a partition that this broker is to lead.
     pub(super) fn lead(&mut self, lead: Lead, earlier: Option<Earlier>) {
         let (id, epoch) = (lead.partition, lead.epoch);
         let node = self.config.node_id;
@@ -53,12 +54,12 @@ impl<L: Listener> Broker<L> {
         self.unpersisted.back().map(|(turn, _)| *turn)
     }
 
-    /// Whether an import may go on with this input.
+    /// Returns whether there are pending loads that this input may advance.
     pub(crate) fn imports_wait(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| !cluster.imports.is_empty()) && self.is_booted()
     }
 
-    /// Goes on with every import that can.
+    /// Advances every load that is not blocked.
     pub(in crate::broker) fn advance_imports(&mut self) {
         let room = self.store.max_turn_bytes() / 4;
         let Some(cluster) = self.cluster.as_mut().filter(|own| !own.to_import.is_empty()) else {
@@ -75,7 +76,8 @@ impl<L: Listener> Broker<L> {
             let Some(import) = import else { continue };
             let sizes = import.lead.batches.iter().map(|batch| batch.size() as u64 + ENTRY_BYTES);
             let bytes = ENTRY_BYTES + sizes.sum::<u64>();
-            // Large ones go alone: on a small journal two would fail each other's turns for ever.
+            // Large logs are written one at a time: with a small journal, two would fail each
+            // other's turns forever.
             let used: u64 = cluster.importing.iter().map(|(_, bytes)| bytes).sum();
             if used > 0 && used + bytes > room {
                 cluster.to_import.push_front(id);
@@ -122,17 +124,18 @@ impl<L: Listener> Broker<L> {
         let segment_bytes = self.log_config(&topic.topic).segment_bytes;
         self.store.create_log(id, &topic, segment_bytes);
         if import_is_whole {
-            // A batch as large as a turn may be leaves no room beside it.
+            // A batch of the maximum turn size leaves no space for the log creation in the same
+            // turn.
             self.close_turn();
             return self.import_from(id, 0);
         }
-        // What is elsewhere goes into a log that exists.
+        // Remote segments can only be attached to a log that already exists.
         self.when_persisted(AfterTurn::Import { partition: id, epoch });
         self.close_turn();
         self.set_import_step(id, Step::Creating);
     }
 
-    /// The log of an import exists: it begins with what is elsewhere.
+    /// Attaches the remote segments to the newly created log and starts writing its tail.
     fn begin_elsewhere(&mut self, id: PartitionId) {
         let import = self.cluster.as_ref().and_then(|own| own.imports.get(&id));
         if let Some(earlier) = import.and_then(|import| import.earlier.clone()) {
@@ -143,14 +146,14 @@ impl<L: Listener> Broker<L> {
         self.import_from(id, 0);
     }
 
-    /// The topic of a partition that exists.
+    /// Returns the topic name and index of a partition, if the partition exists.
     fn topic_partition(&self, id: PartitionId) -> Option<TopicPartition> {
         let topic = self.meta.topic_by_id(id.topic_id)?;
         let (topic, partition) = (topic.name.clone(), id.partition);
         self.meta.has_partition(id).then_some(TopicPartition { topic, partition })
     }
 
-    /// Writes as many batches as one turn takes.
+    /// Writes as many batches as fit in one turn, starting at index `first`.
     fn import_from(&mut self, id: PartitionId, first: usize) {
         let Some(import) = self.cluster.as_mut().and_then(|own| own.imports.get_mut(&id)) else {
             return;
@@ -158,7 +161,8 @@ impl<L: Listener> Broker<L> {
         let budget = self.store.max_turn_bytes() / 2;
         let mut next = first;
         for batch in &import.lead.batches[first..] {
-            // One batch fits into a turn, as it did when it was appended; two large ones may not.
+            // One batch always fits in a turn, as it did when it was appended; two large ones may
+            // not.
             if next > first && self.store.turn_bytes() + batch.size() as u64 > budget {
                 break;
             }
@@ -171,11 +175,11 @@ impl<L: Listener> Broker<L> {
         import.step = Step::Writing(next);
         let epoch = import.lead.epoch;
         self.when_persisted(AfterTurn::Import { partition: id, epoch });
-        // The next log's turn is its own.
+        // Give the next log its own turn.
         self.close_turn();
     }
 
-    /// A turn of an import is persisted.
+    /// Continues a load after one of its turns is persisted.
     pub(in crate::broker) fn imported(&mut self, id: PartitionId, epoch: i32) {
         let Some(import) = self.cluster.as_ref().and_then(|own| own.imports.get(&id)) else {
             return;
@@ -187,13 +191,14 @@ impl<L: Listener> Broker<L> {
             Step::Writing(next) if next < import.lead.batches.len() => self.import_from(id, next),
             Step::Writing(_) => self.import_done(id),
             Step::Creating => self.begin_elsewhere(id),
-            // The store applies the deletion after this; the import goes on with the input's end.
+            // The store applies the deletion after this call, so the load resumes at the end of the
+            // input.
             Step::Deleting => self.set_import_step(id, Step::Clearing),
             Step::Clearing | Step::Failed => {}
         }
     }
 
-    /// A turn of an import could not be written: all of it is tried again.
+    /// Handles a failed turn of a load by scheduling a retry from the start.
     pub(in crate::broker) fn import_failed(&mut self, id: PartitionId, epoch: i32) {
         let import = self.cluster.as_mut().and_then(|own| own.imports.get_mut(&id));
         if let Some(import) = import.filter(|import| import.lead.epoch == epoch) {
@@ -203,7 +208,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The retry's time has come.
+    /// Retries a failed load.
     pub(in crate::broker) fn import_again(&mut self, id: PartitionId) {
         let after = self.newest_turn();
         let import = self.cluster.as_mut().and_then(|own| own.imports.get_mut(&id));
@@ -245,7 +250,7 @@ impl<L: Listener> Broker<L> {
         stored.into_iter().for_each(|stored| self.stored(stored));
     }
 
-    /// A log that is led here, or is about to be, has new objects.
+    /// Registers new remote segments of a log that this broker leads or is about to lead.
     pub(super) fn stored(&mut self, stored: Stored) {
         let (id, epoch) = stored.of;
         let import = self.cluster.as_mut().and_then(|own| own.imports.get_mut(&id));

@@ -1,4 +1,5 @@
-//! The metadata that all members share: a change is asked for, and true when it comes back.
+//! Metadata shared by all brokers. A change is proposed, and takes effect when it is read back from
+//! the metadata chain.
 
 use alloc::vec::Vec;
 
@@ -9,19 +10,19 @@ use crate::broker::{AfterTurn, Broker, Listener};
 use crate::cluster::ProposalId;
 use crate::types::Offset;
 
-/// A change that was asked for.
+/// A proposed metadata change.
 #[derive(Clone, Debug)]
 pub(super) struct Proposal {
     id: ProposalId,
     records: Vec<Bytes>,
-    /// Its part in the cluster has heard of it.
+    /// Whether the membership layer has taken the proposal.
     is_polled: bool,
-    /// What waits for it besides the image.
+    /// Actions that wait for the change, in addition to the update of the image.
     waiting: Vec<AfterTurn>,
 }
 
 impl<L: Listener> Broker<L> {
-    /// Asks for a change.
+    /// Proposes a metadata change.
     pub(in crate::broker) fn propose(&mut self, records: Vec<Bytes>) {
         let Some(cluster) = &mut self.cluster else { return };
         let id = ProposalId(cluster.next_proposal);
@@ -29,7 +30,7 @@ impl<L: Listener> Broker<L> {
         cluster.proposals.push(Proposal { id, records, is_polled: false, waiting: Vec::new() });
     }
 
-    /// The next change that is asked for.
+    /// Returns the next proposal that has not been polled.
     pub(crate) fn poll_proposal(&mut self) -> Option<(ProposalId, Vec<Bytes>)> {
         let proposals = &mut self.cluster.as_mut()?.proposals;
         let polled = proposals.partition_point(|proposal| proposal.is_polled);
@@ -38,7 +39,7 @@ impl<L: Listener> Broker<L> {
         Some((proposal.id, proposal.records.clone()))
     }
 
-    /// Lets something wait for the change of the metadata that was written last.
+    /// Registers an action to run when the most recently appended metadata change takes effect.
     pub(in crate::broker) fn when_changed(&mut self, one: AfterTurn) {
         match self.cluster.as_mut().and_then(|cluster| cluster.proposals.last_mut()) {
             Some(proposal) => proposal.waiting.push(one),
@@ -46,7 +47,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Records that hold for every member.
+    /// Applies metadata records that are committed for the whole cluster.
     pub(super) fn metadata_shared(
         &mut self,
         offset: Offset,
@@ -58,7 +59,7 @@ impl<L: Listener> Broker<L> {
         self.complete(waiting.map(|proposal| proposal.waiting).unwrap_or_default());
     }
 
-    /// A change came to nothing.
+    /// Fails a proposal that was rejected.
     pub(super) fn proposal_refused(&mut self, id: ProposalId) {
         let Some(Proposal { records, waiting, .. }) = self.take_proposal(id) else { return };
         self.metadata_failed(&records);

@@ -1,13 +1,14 @@
-//! A member of a cluster: what it leads, whom it asks, and what it may call committed
-//! (docs/decisions/0015).
+//! The clustered side of the broker: partition leadership, inter-broker requests and commit
+//! confirmation (docs/decisions/0015).
 //!
-//! * It leads what [`Lead`](crate::cluster::Lead) told it to, until somebody at a higher epoch
-//!   does, or the store outside refuses its change. It then drops the log and whatever of a
-//!   coordinator lived on it.
-//! * A turn is not persisted before its changes are confirmed ([`confirm`]): high watermarks,
-//!   coordinators' memory and answers wait for that, so that what is believed here is in the log
-//!   that the next leader begins with.
-//! * Messages for machines elsewhere leave as Kafka's inter-broker requests ([`peers`]).
+//! * The broker leads the partitions assigned by [`Lead`](crate::cluster::Lead) until there is a
+//!   leader with a higher epoch or the shared store rejects one of its changes. It then drops the
+//!   log and any coordinator state backed by it.
+//! * A turn counts as persisted only once its changes are confirmed ([`confirm`]). High watermarks,
+//!   coordinator state and responses wait for the confirmation, so everything this broker acts on
+//!   is in the log that the next leader starts from.
+//! * Messages for state machines on other brokers are sent as Kafka's inter-broker requests
+//!   ([`peers`]).
 
 mod ahead;
 mod confirm;
@@ -32,10 +33,10 @@ use crate::partition::Partition;
 use crate::types::{CONSUMER_OFFSETS_TOPIC, Offset, PartitionId, TRANSACTION_STATE_TOPIC};
 
 impl<L: Listener> Broker<L> {
-    /// A broker that leads what it is told to lead, as one of several.
+    /// Creates a clustered broker, which leads only the partitions assigned to it.
     pub(crate) fn member(config: BrokerConfig, clients: L) -> Self {
-        // An import replaces a log's files: what that means for places that the journal names is
-        // not proven.
+        // Disable direct segment writes. Becoming leader replaces a log's files, and that has not
+        // been shown to be safe while the journal references positions in them.
         let config = BrokerConfig { verdict_place_bytes: i64::MAX, ..config };
         let mut broker = Self::new(config, clients);
         broker.cluster = Some(Box::default());
@@ -44,7 +45,8 @@ impl<L: Listener> Broker<L> {
         broker
     }
 
-    /// A member that shares its metadata with the others, and may change them.
+    /// Creates a clustered broker that shares its metadata with the other brokers through a bucket
+    /// and may change it.
     pub(crate) fn in_bucket(config: BrokerConfig, clients: L) -> Self {
         let mut broker = Self::member(config, clients);
         broker.cluster.get_or_insert_default().is_in_bucket = true;
@@ -52,22 +54,23 @@ impl<L: Listener> Broker<L> {
         broker
     }
 
-    /// Whether it is such a one.
+    /// Returns whether the broker is backed by a bucket.
     pub(crate) fn is_in_bucket(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_in_bucket)
     }
 
-    /// Whether topics are created and deleted elsewhere, so that it only hears of them.
+    /// Returns whether topics are created and deleted externally, so that this broker is only
+    /// notified of them.
     pub(crate) fn is_told_of_topics(&self) -> bool {
         self.is_member() && !self.is_in_bucket()
     }
 
-    /// Whether it is one of several.
+    /// Returns whether the broker is clustered.
     pub(crate) const fn is_member(&self) -> bool {
         self.cluster.is_some()
     }
 
-    /// Takes news from its own part in the cluster.
+    /// Handles an event from this broker's cluster membership.
     pub(crate) fn hear(&mut self, told: Told) {
         match told {
             Told::Input(input) => self.cluster_input(input),
@@ -98,10 +101,10 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Takes news for a member.
+    /// Handles a cluster input.
     pub(crate) fn cluster_input(&mut self, input: ClusterInput) {
         match input {
-            // For its part in the cluster, which stands before it.
+            // Bucket results are handled by the membership layer, in front of the broker.
             ClusterInput::Bucket { .. } => {}
             ClusterInput::Placement(placement) => self.placed(&placement),
             ClusterInput::Lead(lead) => self.lead(lead, None),
@@ -114,14 +117,14 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Takes note that a batch is to be committed.
+    /// Records an appended batch as a change to be committed to the shared store.
     pub(super) fn share_append(&mut self, id: PartitionId, batch: &crate::batch::StoredBatch) {
         if self.cluster.is_some() {
             self.share(id, Change::Append(batch.clone()));
         }
     }
 
-    /// Moves a log's first readable offset up with the open turn.
+    /// Advances the log start offset in the open turn.
     pub(crate) fn move_log_start(&mut self, id: PartitionId, offset: Offset) {
         self.store.move_log_start(id, offset);
         self.share(id, Change::LogStart(offset));
@@ -134,9 +137,10 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Gives up a partition because the disk takes no changes any more. A change that a disk only
-    /// refuses is taken back instead: the next leader would meet the same full journal, and go as
-    /// this one did, and the coordinator would move for ever.
+    /// Resigns leadership of a partition because the disk no longer accepts any writes.
+    ///
+    /// A write that the disk merely rejects is rolled back instead. Otherwise the next leader would
+    /// hit the same full journal and resign too, and the coordinator would move forever.
     pub(super) fn give_up(&mut self, id: PartitionId) {
         let Some(epoch) = self.partitions.get(&id).map(Partition::leader_epoch) else { return };
         mark!(LeadershipGivenUp);
@@ -149,8 +153,8 @@ impl<L: Listener> Broker<L> {
         self.lose(id);
     }
 
-    /// Nobody leads a partition, as far as this node knows, and it is not about to. An import that
-    /// went on without its topic would keep all others waiting.
+    /// Forgets the leader of a partition and cancels this broker's pending leadership of it. A log
+    /// load that continued without its topic would block all other loads.
     pub(super) fn forget_placement(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
             cluster.leaders.remove(&id);
@@ -161,7 +165,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// This node leads a partition no longer: its log and coordinator go, and who waits is told.
+    /// Stops leading a partition: drops its log and coordinator state, and fails the actions that
+    /// wait for it.
     pub(super) fn lose(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.remove(&id) else { return };
         self.store.delete_log(id);
@@ -176,7 +181,7 @@ impl<L: Listener> Broker<L> {
         L::notify(self, Notice::PartitionMoved { partition: id });
     }
 
-    /// Everything that waits for changes of a partition.
+    /// Removes and returns all actions that wait for changes to a partition.
     fn take_waiting_for(&mut self, id: PartitionId) -> Vec<AfterTurn> {
         let Some(cluster) = &mut self.cluster else { return Vec::new() };
         let is_of = |one: &AfterTurn| one.partition() == Some(id);

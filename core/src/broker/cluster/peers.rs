@@ -1,8 +1,8 @@
-//! Messages to machines of other members: AddPartitionsToTxn v5 and WriteTxnMarkers.
+//! Inter-broker requests: AddPartitionsToTxn v5 and WriteTxnMarkers.
 //!
-//! WriteTxnMarkers is tried as v2, which tells the leader the transaction's version so that it
-//! can fence strictly; a member that does not know v2 gets v1 (KIP-1228). What is queued for one
-//! member when a message comes up leaves with it in one request, as Kafka's senders batch.
+//! WriteTxnMarkers is first sent as v2, which carries the transaction version so that the leader
+//! can fence strictly. A broker that does not support v2 gets v1 (KIP-1228). As in Kafka, messages
+//! queued for the same broker are batched into one request.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -23,20 +23,21 @@ use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{TRANSACTION_STATE_TOPIC, TopicPartition};
 use crate::wire::{Request, Response};
 
-/// The version in which members add and verify partitions.
+/// The AddPartitionsToTxn version that brokers use to add and verify partitions.
 const ADD_PARTITIONS: i16 = 5;
-/// Requests of one kind that are under way to one member. Each takes a connection.
+/// The maximum number of in-flight requests of one kind to one broker. Each uses a connection.
 const UNDER_WAY_MAX: usize = 32;
 
 impl<L: Listener> Broker<L> {
-    /// Sends a message to the member it is for; gives back what is for a machine here.
+    /// Sends a message to the broker that it is addressed to. Returns the message if it is for a
+    /// local state machine.
     pub(in crate::broker) fn deliver_to_peer(&mut self, message: Message) -> Option<Message> {
         if self.cluster.is_none() {
             return Some(message);
         }
         match &message {
             Message::Verify(_) => {}
-            // One for a topic that is gone is nobody else's.
+            // A marker for a deleted topic is handled locally.
             Message::WriteMarker { to, reply: MarkerReply::Coordinator(_), .. }
                 if self.meta.partition_id(to).is_some() => {}
             _ => return Some(message),
@@ -54,18 +55,19 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Whether it is worth asking a member.
+    /// Returns whether `to` is considered reachable, that is, neither it nor this broker is
+    /// isolated.
     pub(super) fn reaches(&self, to: NodeId) -> bool {
         let mut aside = self.cluster.iter().flat_map(|cluster| &cluster.aside);
         !aside.any(|node| [to, self.config.node_id].contains(node))
     }
 
-    /// Whether a request to another member has not ended.
+    /// Returns whether an inter-broker request is still in flight.
     pub(crate) fn awaits(&self, id: PeerRequestId) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.peers.requests.contains_key(&id))
     }
 
-    /// Waits no longer for the answers of some members.
+    /// Fails the in-flight requests to the brokers that the predicate selects.
     pub(super) fn give_up_requests(&mut self, is_in_vain: impl Fn(&Self, NodeId) -> bool) {
         let all = self.cluster.iter().flat_map(|cluster| &cluster.peers.requests);
         let in_vain = all.filter(|(_, request)| is_in_vain(self, request.way().0));
@@ -98,7 +100,8 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// One request for the message and for what is queued behind it for the same member.
+    /// Sends one request for the message and for the queued messages of the same kind to the same
+    /// broker.
     fn send_to_peer(&mut self, to: NodeId, message: Message) {
         let marker = matches!(message, Message::WriteMarker { .. });
         let way = self.cluster.as_mut().and_then(|own| own.peers.ways.get_mut(&(to, marker)));
@@ -158,7 +161,7 @@ impl<L: Listener> Broker<L> {
         self.output(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
     }
 
-    /// A request to another member has ended.
+    /// Handles the response to an inter-broker request, or its failure.
     pub(super) fn peer_answered(&mut self, id: PeerRequestId, result: Result<Response, PeerError>) {
         let Some(cluster) = &mut self.cluster else { return };
         let request = cluster.peers.requests.remove(&id);
@@ -166,7 +169,7 @@ impl<L: Listener> Broker<L> {
             request.as_ref().and_then(|request| cluster.peers.ways.get_mut(&request.way()))
         {
             *under_way -= 1;
-            // A marker that nobody owes any more would be a late one.
+            // Drop markers that the coordinator no longer needs; they would arrive as late markers.
             self.messages.extend(waiting.drain(..).filter(|message| match message {
                 Message::WriteMarker { reply: MarkerReply::Coordinator(token), .. } => {
                     self.txn.owes(*token)
@@ -226,7 +229,7 @@ impl<L: Listener> Broker<L> {
             }
         }
         for PeerMarker { token, to, marker } in markers {
-            // A partition that the answer lacks is asked about again.
+            // A partition that is missing from the response is retried.
             let code = codes.get(&(marker.producer_id, to)).copied();
             let result = match code.unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => Ok(()),
@@ -241,7 +244,8 @@ impl<L: Listener> Broker<L> {
         ids: Vec<(VerifyId, KafkaString)>,
         data: &AddPartitionsToTxnResponseData,
     ) {
-        // Two may be of one transactional id: each has its own answer, in order.
+        // Two verifications may share a transactional id. Each has its own result, in request
+        // order.
         let mut answers: Vec<_> = data.results_by_transaction.iter().collect();
         for (verify, transactional_id) in ids {
             let mut whole = ErrorCode::from(data.error_code);

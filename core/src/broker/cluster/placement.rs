@@ -1,4 +1,4 @@
-//! Who is there and who leads what, as far as this node has heard.
+//! This broker's view of the cluster's brokers and partition leaders.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,7 @@ use crate::mark;
 use crate::types::PartitionId;
 
 impl<L: Listener> Broker<L> {
-    /// Who leads a partition, as far as this node has heard.
+    /// Returns the leader of a partition, as known to this broker.
     pub(crate) fn leader_of(&self, id: PartitionId) -> Option<Leader> {
         match &self.cluster {
             Some(cluster) => cluster.leaders.get(&id).copied(),
@@ -16,7 +16,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Everybody who is there, this node included.
+    /// Returns all live brokers, including this one.
     pub(crate) fn members(&self) -> Vec<Member> {
         match &self.cluster {
             Some(cluster) if !cluster.members.is_empty() => cluster.members.clone(),
@@ -24,7 +24,7 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// Where a node is found.
+    /// Returns the address of a broker.
     pub(crate) fn member_of(&self, id: NodeId) -> Option<Member> {
         let known = self.cluster.as_ref().and_then(|cluster| cluster.member(id).cloned());
         known.or_else(|| (id == self.config.node_id).then(|| self.itself()))
@@ -38,19 +38,20 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    /// The nodes that an operator wants a partition on.
+    /// Returns the brokers to which an operator has assigned a partition.
     pub(crate) fn assigned(&self, id: PartitionId) -> &[NodeId] {
         let assigned = self.cluster.as_ref().and_then(|cluster| cluster.assigned.get(&id));
         assigned.map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a member is there, and has not stepped aside.
+    /// Returns whether a broker is live and not isolated.
     pub(crate) fn takes_partitions(&self, node: NodeId) -> bool {
         let cluster = self.cluster.as_ref();
         cluster.is_some_and(|it| it.member(node).is_some() && !it.aside.contains(&node))
     }
 
-    /// What clients are told are a partition's replicas, and those in sync: whoever could lead it now.
+    /// Returns the replicas and the ISR reported to clients. The ISR holds the replicas that could
+    /// lead the partition now.
     pub(crate) fn replicas(&self, id: PartitionId, leader: NodeId) -> (Vec<NodeId>, Vec<NodeId>) {
         let mut replicas = self.assigned(id).to_vec();
         if !replicas.contains(&leader) {
@@ -61,7 +62,7 @@ impl<L: Listener> Broker<L> {
         (replicas, in_sync)
     }
 
-    /// The driver says what topics there are, and who leads them.
+    /// Applies the topics and leaders that the driver reports.
     pub(super) fn placed(&mut self, placement: &Placement) {
         let mut leaders = Vec::new();
         for topic in &placement.topics {
@@ -76,7 +77,8 @@ impl<L: Listener> Broker<L> {
         self.led_by(placement.members.clone(), leaders);
     }
 
-    /// Who is there and who leads what. Of each partition only what is newer counts.
+    /// Updates the live brokers and the partition leaders. A leader is ignored unless its epoch is
+    /// newer than the known one.
     pub(super) fn led_by(&mut self, members: Vec<Member>, leaders: Vec<(PartitionId, Leader)>) {
         let node = self.config.node_id;
         let Some(cluster) = &mut self.cluster else { return };

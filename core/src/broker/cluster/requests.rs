@@ -1,4 +1,4 @@
-//! Messages for other members as Kafka's requests.
+//! Builds Kafka's inter-broker requests from messages.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,9 +15,9 @@ use super::state::PeerMarker;
 use crate::broker::VerifyRequest;
 use crate::types::{Decision, TopicPartition};
 
-/// WriteTxnMarkers with the transaction's version in it.
+/// The WriteTxnMarkers version that carries the transaction version.
 pub(super) const MARKERS_V2: i16 = 2;
-/// WriteTxnMarkers for members that do not know that.
+/// The WriteTxnMarkers version for brokers that do not support v2.
 pub(super) const MARKERS_V1: i16 = 1;
 
 pub(super) fn transaction(asked: VerifyRequest) -> AddPartitionsToTxnTransaction {
@@ -70,7 +70,7 @@ mod tests {
     use crate::types::Marker;
 
     #[test]
-    fn a_marker_for_another_member_says_of_which_version_its_transaction_is_if_that_can_be_said() {
+    fn marker_request_carries_transaction_version_only_in_v2() {
         let marker = Marker {
             producer_id: 7,
             producer_epoch: 3,
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_that_adds_nothing_only_verifies() {
+    fn verification_without_add_sets_verify_only() {
         for add in [false, true] {
             let asked = transaction(VerifyRequest {
                 verify: VerifyId(1),

@@ -1,4 +1,4 @@
-//! What a member of a cluster knows beyond a sole node.
+//! State that only a clustered broker has.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -16,35 +16,35 @@ use crate::store::TurnId;
 use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{Marker, PartitionId, TopicPartition};
 
-/// A member's knowledge of the others, and of its own part.
+/// A clustered broker's view of the cluster, and its pending cluster work.
 #[derive(Clone, Debug, Default)]
 pub(in crate::broker) struct Cluster {
-    /// Whether it shares metadata and logs with the others in a bucket.
+    /// Whether metadata and logs are shared through a bucket.
     pub(super) is_in_bucket: bool,
-    /// Everybody who is there; empty until the metadata are.
+    /// All live brokers; empty until the metadata has been received.
     pub(super) members: Vec<Member>,
-    /// The newest leader known of each partition.
+    /// The newest known leader of each partition.
     pub(super) leaders: BTreeMap<PartitionId, Leader>,
-    /// The nodes that operators want partitions on.
+    /// The brokers to which operators have assigned each partition.
     pub(super) assigned: BTreeMap<PartitionId, Vec<NodeId>>,
-    /// Members that do not reach the others.
+    /// Brokers that cannot reach the other brokers.
     pub(super) aside: Vec<NodeId>,
     pub(super) imports: BTreeMap<PartitionId, Import>,
-    /// Imports that wait for their turn, and those that write, with their bytes. Both may name some
-    /// that are over.
+    /// Loads that are waiting to start, and (next field) loads that are writing, with their sizes
+    /// in bytes. Both may contain loads that have ended.
     pub(super) to_import: VecDeque<PartitionId>,
     pub(super) importing: Vec<(PartitionId, u64)>,
     /// Changes of the open turn.
     pub(super) open_changes: Vec<SharedChange>,
-    /// Changes of closed turns that are not persisted here yet, oldest first.
+    /// Changes of closed turns that are not yet persisted locally, oldest first.
     pub(super) closed_changes: VecDeque<(TurnId, Vec<SharedChange>)>,
     pub(super) unconfirmed: VecDeque<Unconfirmed>,
     pub(super) next_confirm: u64,
-    /// The newest turn that the transaction coordinator has gone ahead of.
+    /// The newest turn that the transaction coordinator has proceeded past.
     pub(super) ahead_of: Option<ConfirmId>,
-    /// Too much waits for the bucket.
+    /// Whether the backlog of writes to the bucket is over its limit.
     pub(super) is_behind: bool,
-    /// Changes of the metadata that were asked for, oldest first.
+    /// Proposed metadata changes, oldest first.
     pub(super) proposals: Vec<Proposal>,
     pub(super) next_proposal: u64,
     pub(super) peers: Peers,
@@ -58,18 +58,19 @@ impl Cluster {
         }
     }
 
-    /// Turns from this one on are not on disk: nobody is asked to confirm them.
+    /// Discards the changes of the failed turn `from` and all later turns, so that they are never
+    /// submitted for confirmation.
     pub(in crate::broker) fn turns_failed(&mut self, from: TurnId) {
         self.open_changes.clear();
         self.closed_changes.retain(|(turn, _)| *turn < from);
     }
 
-    /// What waits for the newest turn that is not confirmed.
+    /// Returns the actions that wait for the newest unconfirmed turn.
     pub(in crate::broker) fn newest_unconfirmed(&mut self) -> Option<&mut Vec<AfterTurn>> {
         self.unconfirmed.back_mut().map(|turn| &mut turn.waiting)
     }
 
-    /// Whether the metadata are there.
+    /// Returns whether the cluster metadata has been received.
     pub(in crate::broker) const fn has_metadata(&self) -> bool {
         !self.is_in_bucket || !self.members.is_empty()
     }
@@ -79,29 +80,30 @@ impl Cluster {
     }
 }
 
-/// A turn that is persisted here and not confirmed.
+/// A turn that is persisted locally but not yet confirmed.
 #[derive(Clone, Debug)]
 pub(super) struct Unconfirmed {
     pub(super) id: ConfirmId,
     /// The changed partitions, with the epoch of the change.
     pub(super) changed: Vec<(PartitionId, i32)>,
     pub(super) waiting: Vec<AfterTurn>,
-    /// The transactional ids whose changes the coordinator has gone ahead of.
+    /// The transactional ids whose changes in this turn the coordinator has already applied.
     pub(super) transactions: Vec<Arc<str>>,
-    /// The refused partitions, once the answer is there.
+    /// The fenced partitions, once the confirmation has arrived.
     pub(super) answer: Option<Vec<PartitionId>>,
 }
 
-/// A log that is to be led here.
+/// The log of a partition that this broker is about to lead, while it is written to the local
+/// store.
 #[derive(Clone, Debug)]
 pub(super) struct Import {
     pub(super) lead: Lead,
     pub(super) earlier: Option<Earlier>,
-    /// What went to the bucket meanwhile.
+    /// Remote segments that were uploaded during the load.
     pub(super) stored: Vec<Stored>,
     pub(super) step: ImportStep,
-    /// Turns up to this one may hold what an earlier import wrote: until they are decided nobody
-    /// knows what this node's disk has of the partition, and its first batch could be there twice.
+    /// Turns up to this one may contain writes of an earlier load. Until they complete, the local
+    /// state of the partition is unknown and its first batch could be written twice.
     pub(super) after: Option<TurnId>,
 }
 
@@ -111,33 +113,37 @@ impl Import {
     }
 }
 
-/// How far an import is.
+/// The progress of a log load for a new leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ImportStep {
-    /// Waits for its topic, for the old log to be deleted, or for its files to be free.
+    /// Waiting for the topic to exist, for the old log to be deleted, or for its files to be
+    /// released.
     Clearing,
     /// The deletion of the old log is being persisted.
     Deleting,
-    /// The creation of the log is being persisted; then it is given what is elsewhere.
+    /// The creation of the log is being persisted. The remote segments are attached next.
     Creating,
-    /// Batches below this are in turns; the last of these is being persisted.
+    /// The batches before this index have been appended, and the last of their turns is being
+    /// persisted.
     Writing(usize),
-    /// A turn failed; a timer tries again from the start.
+    /// A turn failed. A timer restarts the load.
     Failed,
 }
 
-/// Requests to other members that are under way.
+/// In-flight inter-broker requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peers {
     pub(super) requests: BTreeMap<PeerRequestId, PeerRequest>,
-    /// How many of them each way has, and what waits until it has fewer.
+    /// The number of in-flight requests on each channel, and the messages that wait for a free
+    /// slot.
     pub(super) ways: BTreeMap<Way, (usize, Vec<Message>)>,
     pub(super) next: u64,
-    /// Members that do not know WriteTxnMarkers v2, as long as the connection lasts.
+    /// Brokers that do not support WriteTxnMarkers v2. An entry is removed when the connection is
+    /// lost.
     pub(super) without_markers_v2: BTreeSet<NodeId>,
 }
 
-/// What a request to another member is for.
+/// The contents of an in-flight inter-broker request.
 #[derive(Clone, Debug)]
 pub(super) enum PeerRequest {
     Markers { to: NodeId, markers: Vec<PeerMarker> },
@@ -153,11 +159,11 @@ impl PeerRequest {
     }
 }
 
-/// A member, and whether it is markers that go there. Verifications may wait for markers, so they must
-/// not stand in their way.
+/// A destination broker, and whether the requests are markers. Markers have their own channel
+/// because verifications may wait for markers and so must not block them.
 pub(super) type Way = (NodeId, bool);
 
-/// A marker for another member's partition.
+/// A marker for a partition that another broker leads.
 #[derive(Clone, Debug)]
 pub(super) struct PeerMarker {
     pub(super) token: MarkerToken,

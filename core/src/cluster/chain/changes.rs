@@ -1,9 +1,9 @@
-//! What an object of a member's journal holds: changes of its partitions, in order.
+//! The content of a journal object: changes to the broker's partitions, in order.
 //!
 //! ```text
 //! topic id u128, partition i32, leader epoch i32, kind i8
-//!   1 a batch was appended: length i32, the batch in Kafka's format
-//!   2 the log begins later: offset i64
+//!   1 append: length i32, the batch in Kafka's format
+//!   2 new log start offset: offset i64
 //! ```
 
 use alloc::vec::Vec;
@@ -17,12 +17,12 @@ use crate::types::{PartitionId, TopicId};
 
 const APPEND: i8 = 1;
 const LOG_START: i8 = 2;
-/// What a change has in front.
+/// The size of the header of a change.
 const HEAD_BYTES: usize = 16 + 4 + 4 + 1;
-/// Payloads from this size on are not copied.
+/// Payloads of at least this size are shared instead of copied.
 const SHARED_BYTES_MIN: usize = 4096;
 
-/// Bytes that a change takes.
+/// Returns the encoded size of a change, in bytes.
 pub(crate) fn size_of(change: &SharedChange) -> usize {
     HEAD_BYTES
         + match &change.what {
@@ -31,7 +31,7 @@ pub(crate) fn size_of(change: &SharedChange) -> usize {
         }
 }
 
-/// Writes changes.
+/// Encodes changes.
 pub(crate) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) -> Vec<Bytes> {
     let (mut parts, mut open) = (Vec::new(), BytesMut::new());
     for SharedChange { partition, epoch, what } in changes {
@@ -53,9 +53,9 @@ pub(crate) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) ->
     parts
 }
 
-/// Writes a batch behind its length; a large one is shared, not copied.
+/// Encodes a length-prefixed batch. Large payloads are shared instead of copied.
 pub(crate) fn put_batch(parts: &mut Vec<Bytes>, open: &mut BytesMut, batch: &StoredBatch) {
-    let size = u32::try_from(batch.size()).expect("a batch has at most 2 GiB");
+    let size = u32::try_from(batch.size()).expect("a batch is at most 2 GiB");
     open.put_u32(size);
     for part in batch.parts() {
         if part.len() < SHARED_BYTES_MIN {
@@ -66,7 +66,7 @@ pub(crate) fn put_batch(parts: &mut Vec<Bytes>, open: &mut BytesMut, batch: &Sto
     }
 }
 
-/// Reads a batch with its length in front. `whole` is what `reader` reads.
+/// Decodes a length-prefixed batch. `reader` must be reading from `whole`.
 pub(crate) fn take_batch(
     whole: &Bytes,
     reader: &mut Reader<'_>,
@@ -79,7 +79,7 @@ pub(crate) fn take_batch(
     }
 }
 
-/// Reads changes.
+/// Decodes changes.
 pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<SharedChange>, RecordFault> {
     let mut reader = Reader::new(bytes);
     let mut changes = Vec::new();
@@ -102,7 +102,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::batch::{BatchBuilder, join};
 
-    /// A batch of one record.
+    /// Returns a batch with one record.
     pub(in crate::cluster) fn batch(base_offset: i64, value: &[u8]) -> StoredBatch {
         let mut batch = BatchBuilder::new(1);
         batch.push(None, Some(value), &[]);
@@ -110,7 +110,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn changes_survive_a_round_trip_whatever_their_size() {
+    fn small_and_large_changes_round_trip() {
         let partition = PartitionId { topic_id: TopicId(7), partition: 2 };
         let change = |what| SharedChange { partition, epoch: 4, what };
         let changes = [

@@ -1,7 +1,8 @@
-//! Creating an object, whatever the bucket says of it.
+//! A conditional PUT that is retried until its outcome is known.
 //!
-//! After any other answer than "done" the object is read: our nonce says that it is ours, another's
-//! that somebody was faster, and when it is absent the same bytes go again.
+//! After any result other than `Done`, the object is read back. This writer's nonce means that the
+//! PUT succeeded, and another nonce means that another writer won. If the object is absent, the
+//! same bytes are sent again.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,7 +14,7 @@ use crate::cluster::chain::object::{self, Kind, Stamp};
 use crate::cluster::{Life, Pause};
 use crate::time::Timestamp;
 
-/// An object that is being created.
+/// A conditional PUT in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Creation {
     key: String,
@@ -23,16 +24,16 @@ pub(crate) struct Creation {
     pause: Pause,
 }
 
-/// What follows.
+/// The next step of a conditional PUT, or its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// This operation.
+    /// Perform this operation immediately.
     Op(BucketOp),
-    /// Nothing before this time, then [`Creation::op`] again.
+    /// Wait until this time, then call [`Creation::op`] again.
     Later(Timestamp),
-    /// It is there, and ours.
+    /// This writer created the object.
     Own,
-    /// Another's is there.
+    /// Another writer created the object, with this content.
     Others(Bytes),
 }
 
@@ -46,7 +47,7 @@ impl Creation {
         Self { key, data, nonce, looks: false, pause: Pause::default() }
     }
 
-    /// The operation to begin with, or to go on with after a pause.
+    /// Returns the operation for the first attempt, or for a retry after a backoff.
     pub(crate) fn op(&self) -> BucketOp {
         let key = self.key.clone();
         if self.looks {
@@ -56,7 +57,7 @@ impl Creation {
         }
     }
 
-    /// Takes the answer to the last operation.
+    /// Handles the result of the last operation.
     pub(crate) fn answered(&mut self, now: Timestamp, result: BucketResult) -> Next {
         match (self.looks, result) {
             (false, Ok(BucketOutcome::Done)) => return Next::Own,
@@ -87,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn an_own_success_that_looks_like_a_loss_is_a_success() {
+    fn put_succeeds_if_existing_object_has_own_nonce() {
         let mut creation = creation();
         let BucketOp::Create { data, .. } = creation.op() else { panic!("{creation:?}") };
         let next = creation.answered(Timestamp(0), Ok(BucketOutcome::Exists));
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn after_silence_the_object_is_read_and_created_again_only_when_it_is_absent() {
+    fn put_with_unknown_outcome_is_retried_only_if_object_is_absent() {
         let mut creation = creation();
         let first = creation.op();
         let Next::Later(at) = creation.answered(Timestamp(0), Err(BucketSilent)) else {
@@ -106,7 +107,7 @@ mod tests {
         assert!(at > Timestamp(0));
         assert_eq!(creation.op(), BucketOp::Get { key: "a".into() });
         assert!(matches!(creation.answered(at, Ok(BucketOutcome::Absent)), Next::Later(_)));
-        assert_eq!(creation.op(), first, "the same bytes");
+        assert_eq!(creation.op(), first, "the retry must send the same bytes");
         creation.answered(at, Ok(BucketOutcome::Exists));
         let others = Bytes::from_static(b"another's");
         let found = Ok(BucketOutcome::Bytes(others.clone()));

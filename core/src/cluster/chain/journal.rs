@@ -1,9 +1,9 @@
-//! The chain that one life of a member writes: turns in, numbered objects out.
+//! The journal of one broker incarnation, which writes turns to the bucket as numbered objects.
 //!
-//! * What comes while an object is on its way waits for the next one, so a hundred clients share it.
-//!   Several may be on their way, evenly apart.
-//! * A number counts once all below it exist. Only then are its turns committed.
-//! * Another's object at a number of ours is a seal: from there on nothing of this life ever counts.
+//! * Turns that arrive while a PUT is in flight are batched into the next object, so many clients
+//!   share one PUT. Several PUTs may be in flight, evenly spaced.
+//! * An object, and with it its turns, is committed once it and all lower-numbered objects exist.
+//! * An object from another writer is a seal. Nothing at or after its number is ever committed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,43 +16,44 @@ use crate::cluster::{ConfirmId, Life, SharedChange, keys};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
-/// Objects on their way at once.
+/// The maximum number of PUTs in flight.
 const FLYING_MAX: usize = 4;
-/// Objects that are not committed at most: so many may lie behind a seal.
+/// The maximum number of uncommitted objects, which also bounds the number of objects after a seal.
 pub(crate) const UNCOMMITTED_MAX: usize = 16;
-/// A turn waits this part of the time that an object takes for those that come with it.
+/// A turn waits for the PUT latency divided by this value, so that concurrent turns can share its
+/// object.
 const GATHERING_PART: u64 = 16;
-/// How long it waits for what the node is about to add, in ms.
+/// The time to wait for turns that the broker is about to add, in ms.
 const FOLLOWING_MS: u64 = 1;
-/// One slow object must not make those after it wait for long.
+/// The cap on a PUT latency sample, so that one slow PUT does not delay later ones for long.
 const TAKES_MS_MAX: u64 = 200;
-/// A larger object waits for nothing.
+/// An object of at least this size is sent without waiting.
 const OBJECT_BYTES: usize = 1 << 20;
 
-/// A turn that waits.
+/// A turn that is waiting to be committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Turn {
     pub(crate) id: ConfirmId,
-    /// Partitions whose changes were refused.
+    /// The partitions whose changes were rejected.
     pub(crate) fenced: Vec<PartitionId>,
-    /// The others.
+    /// The partitions whose changes were accepted.
     pub(crate) changed: Vec<PartitionId>,
 }
 
-/// An object on its way.
+/// An object whose PUT has started but that is not yet committed.
 #[derive(Clone, Debug)]
 struct Flight {
     creation: Creation,
     begun: Timestamp,
-    /// When it is tried again.
+    /// The time of the next retry.
     again_at: Option<Timestamp>,
     landed: bool,
-    /// Bytes of its changes, and since when they wait.
+    /// The size of the object's changes in bytes, and the time at which the oldest was added.
     waiting: (usize, Timestamp),
     turns: Vec<Turn>,
 }
 
-/// Turns for the next object.
+/// The turns collected for the next object.
 #[derive(Clone, Debug, Default)]
 struct Open {
     turns: Vec<Turn>,
@@ -61,7 +62,7 @@ struct Open {
     since: Timestamp,
 }
 
-/// A life's journal.
+/// The journal of an incarnation in the bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct Journal {
     life: Life,
@@ -69,20 +70,20 @@ pub(crate) struct Journal {
     open: Open,
     flying: BTreeMap<u64, Flight>,
     next: u64,
-    /// When the last object was begun.
+    /// The start time of the most recent PUT.
     last_begun: Timestamp,
-    /// When the newest of the committed objects was begun: nobody has sealed the journal before a
-    /// lease has passed since.
+    /// The start time of the PUT of the newest committed object. No broker seals the journal until
+    /// a lease has passed since this time.
     proven_at: Option<Timestamp>,
-    /// What was begun before proves nothing.
+    /// PUTs started before this time do not renew the lease.
     doubted_at: Timestamp,
-    /// The next object does not wait for a turn.
+    /// Whether to write the next object immediately, even without a turn, to renew the lease.
     wants_proof: bool,
-    /// When the last object was committed, or the life began.
+    /// The time at which the last object was committed, or the incarnation began.
     grown_at: Timestamp,
-    /// How long objects have taken lately, in microseconds.
+    /// The moving average of the PUT latency, in microseconds.
     takes_us: u64,
-    /// The node has made turns that it is yet to add.
+    /// Whether the broker has closed turns that it has yet to add.
     pub(crate) expects_more: bool,
     sealed_at: Option<u64>,
 }
@@ -110,7 +111,7 @@ impl Journal {
         self.life
     }
 
-    /// The number at which somebody else has ended it.
+    /// Returns the number at which the journal was sealed or closed.
     pub(crate) const fn sealed_at(&self) -> Option<u64> {
         self.sealed_at
     }
@@ -119,7 +120,7 @@ impl Journal {
         self.proven_at.filter(|at| *at >= self.doubted_at)
     }
 
-    /// More time may have passed than the clock says.
+    /// Invalidates the lease, because more time may have passed than the monotonic clock shows.
     pub(crate) const fn doubt(&mut self, now: Timestamp) {
         (self.doubted_at, self.wants_proof) = (now, true);
     }
@@ -128,7 +129,8 @@ impl Journal {
         self.grown_at
     }
 
-    /// Bytes that are not committed, and since when the oldest of them, or a beat, waits.
+    /// Returns the number of uncommitted bytes, and the time since which the oldest change or
+    /// heartbeat has been waiting.
     pub(crate) fn waiting(&self) -> Option<(u64, Timestamp)> {
         let open = (!self.is_cut()).then_some((self.open.bytes, self.open.since));
         let all = self.flying.values().map(|flight| flight.waiting).chain(open);
@@ -136,29 +138,29 @@ impl Journal {
         Some((bytes as u64, since))
     }
 
-    /// All numbers below it exist.
+    /// Returns the number of the first uncommitted object.
     pub(crate) fn committed(&self) -> u64 {
         self.flying.keys().next().copied().unwrap_or(self.next)
     }
 
-    /// The first number that will say nothing of what was added so far.
+    /// Returns the first object number that will hold none of the turns added so far.
     pub(crate) const fn end(&self) -> u64 {
         if self.open.turns.is_empty() { self.next } else { self.next + 1 }
     }
 
-    /// Whether everything that was added is on its way: what comes next is in numbers from
-    /// [`Journal::end`] on.
+    /// Returns whether all added turns are in objects that have been started, so that later turns
+    /// go to objects from [`Journal::end`] on.
     pub(crate) const fn is_cut(&self) -> bool {
         self.open.turns.is_empty()
     }
 
-    /// Writes nothing more: the next number is to be its end.
+    /// Stops writing. Returns the next object number, where the seal belongs.
     pub(crate) fn close(&mut self) -> u64 {
         self.sealed_at = Some(self.next);
         self.next
     }
 
-    /// Whether nothing waits, and nothing is on its way.
+    /// Returns whether no turn is waiting and no object is uncommitted.
     pub(crate) fn is_idle(&self) -> bool {
         self.open.turns.is_empty() && self.flying.is_empty()
     }
@@ -173,7 +175,8 @@ impl Journal {
         self.open.changes.extend(changes);
     }
 
-    /// The turns that are not committed, now that none ever will be.
+    /// Removes and returns the uncommitted turns, once it is certain that they will never be
+    /// committed.
     pub(crate) fn give_up(&mut self) -> Vec<Turn> {
         let flying = core::mem::take(&mut self.flying);
         let mut turns: Vec<_> = flying.into_values().flat_map(|flight| flight.turns).collect();
@@ -182,7 +185,8 @@ impl Journal {
         turns
     }
 
-    /// The next operation, with the number it is for. An idle journal grows each `beat_ms`.
+    /// Returns the next operation that is due, with its object number. An idle journal writes an
+    /// empty object every `heartbeat_ms`.
     pub(crate) fn op(
         &mut self,
         now: Timestamp,
@@ -221,7 +225,7 @@ impl Journal {
         Some((number, op))
     }
 
-    /// When the next object begins its way.
+    /// Returns the time at which the next PUT should start.
     fn begins_at(&self, beat_ms: u64) -> Option<Timestamp> {
         let landing = self.flying.values().filter(|flight| !flight.landed).count();
         if landing >= FLYING_MAX || self.flying.len() >= UNCOMMITTED_MAX {
@@ -234,7 +238,7 @@ impl Journal {
         if self.open.turns.is_empty() {
             return Some(beat_at);
         }
-        // In whole ms, as timers are: for a fast bucket nothing waits at all.
+        // Round down to whole ms, the timer resolution, so that a fast bucket adds no delay.
         let takes_ms = self.takes_us / 1_000;
         let apart_ms = if landing == 0 { 0 } else { takes_ms / FLYING_MAX as u64 };
         let following_ms = if self.expects_more { FOLLOWING_MS } else { 0 };
@@ -250,8 +254,8 @@ impl Journal {
         again.chain(self.begins_at(beat_ms)).min()
     }
 
-    /// Takes the answer to an operation. What is to be done next, if it is at once, and the turns
-    /// that are committed now.
+    /// Handles the result of an operation. Returns the operation to perform immediately, if any,
+    /// and the newly committed turns.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
@@ -309,20 +313,20 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_while_an_object_is_on_its_way_shares_the_next_one() {
+    fn turns_added_during_a_put_share_the_next_object() {
         let mut journal = Journal { takes_us: 12_000, ..journal() };
         add(&mut journal, 1, 1);
         assert_eq!(begin(&mut journal, 1), Some(0));
         add(&mut journal, 2, 2);
         add(&mut journal, 3, 3);
-        assert_eq!(begin(&mut journal, 3), None, "it lingers");
+        assert_eq!(begin(&mut journal, 3), None, "the next PUT must linger");
         assert_eq!(land(&mut journal, 0), [1]);
-        assert_eq!(begin(&mut journal, 4), Some(1), "nothing is on its way any more");
+        assert_eq!(begin(&mut journal, 4), Some(1), "no PUT is in flight");
         assert_eq!(land(&mut journal, 1), [2, 3]);
     }
 
     #[test]
-    fn objects_are_as_far_apart_as_the_operator_wants_however_fast_the_bucket_is() {
+    fn puts_are_spaced_by_the_configured_linger_time() {
         let mut journal = Journal::new(Timestamp(0), Life(3), 50);
         assert_eq!(begin(&mut journal, 0), Some(0));
         land(&mut journal, 0);
@@ -331,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_counts_once_all_below_it_exist() {
+    fn object_is_committed_only_after_all_earlier_objects() {
         let mut journal = journal();
         for turn in 0..3 {
             add(&mut journal, turn, turn);
@@ -345,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seal_ends_it_and_nothing_behind_it_is_ever_committed() {
+    fn objects_after_a_seal_are_never_committed() {
         let mut journal = journal();
         for turn in 0..2 {
             add(&mut journal, 0, turn);
@@ -363,13 +367,13 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_journal_grows_and_silence_is_followed_by_another_try() {
+    fn idle_journal_writes_heartbeats_and_retries_unknown_outcomes() {
         let mut journal = journal();
-        assert_eq!(begin(&mut journal, 0), Some(0), "nothing is answered before the first");
+        assert_eq!(begin(&mut journal, 0), Some(0), "the first PUT must start immediately");
         assert_eq!(begin(&mut journal, 1), None);
         assert_eq!(journal.next_timeout(BEAT_MS), Some(Timestamp(BEAT_MS * 1_000)));
         assert_eq!(begin(&mut journal, BEAT_MS * 1_000), Some(1));
         journal.answered(Timestamp(0), 0, Err(BucketSilent));
-        assert_eq!(begin(&mut journal, 1 << 30), Some(0), "the same");
+        assert_eq!(begin(&mut journal, 1 << 30), Some(0), "the same object must be retried");
     }
 }

@@ -1,4 +1,5 @@
-//! Chains: rows of numbered objects, each created once. How one is written, watched and sealed.
+//! Chains: sequences of numbered objects, each written once with a conditional PUT. This module
+//! writes, monitors and seals them.
 
 pub(super) mod changes;
 pub(super) mod creation;

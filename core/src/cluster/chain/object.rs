@@ -1,7 +1,8 @@
-//! What every object of ours begins and ends with: who wrote it, and that it is whole.
+//! The envelope of journal, metadata and checkpoint objects: a header that identifies the writer,
+//! and a trailing checksum.
 //!
-//! A writer tells its own object from another's by the nonce: the bucket's answer may get lost, or
-//! say "exists" of what it has just created.
+//! A writer recognizes its own object by the nonce. This is needed because the response to a PUT
+//! may be lost, and a retried PUT may report `Exists` for the object that it has just created.
 
 use alloc::vec::Vec;
 
@@ -10,54 +11,55 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::cluster::Life;
 use crate::codec::{Reader, RecordFault};
 
-/// "VDB", and the version of the format.
+/// "VDB" followed by the format version.
 const MAGIC: u32 = u32::from_be_bytes([b'V', b'D', b'B', 1]);
 const HEAD_BYTES: usize = 4 + 1 + 8 + 16;
 const CRC_BYTES: usize = 4;
 
-/// What an object is.
+/// The kind of a bucket object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
-    /// Changes of a member's partitions.
+    /// Changes to a broker's partitions.
     Journal = 1,
-    /// The end of a life's journal, written by another.
+    /// The end of an incarnation's journal, written by another broker or by the incarnation itself
+    /// when it leaves.
     Seal = 2,
-    /// Entries of the metadata.
+    /// Metadata entries.
     Metadata = 3,
-    /// A checkpoint of format 1.
+    /// A checkpoint in format 1.
     FirstCheckpoint = 4,
-    /// Something to try the bucket with.
+    /// An object for probing the bucket.
     Probe = 5,
-    /// What a journal says below some number.
+    /// A checkpoint of a journal below some object number.
     Checkpoint = 6,
-    /// What is known of a log.
+    /// A log state snapshot.
     Known = 7,
-    /// A run of the metadata's objects.
+    /// A bundle of consecutive metadata objects.
     Volume = 8,
 }
 
-/// Who wrote an object.
+/// The header of an object: its kind and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Stamp {
     pub(crate) kind: Kind,
-    /// The life that wrote it; 0 for a member that has not joined yet.
+    /// The incarnation that wrote the object; 0 for a broker that has not joined yet.
     pub(crate) writer: Life,
-    /// No other object of a chain has it.
+    /// A value that is unique among the objects of a chain.
     pub(crate) nonce: u128,
 }
 
-/// Why an object cannot be read.
+/// The reason why an object cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ObjectFault {
-    #[error("it is not of Verdict, or of another release")]
+    #[error("not a Verdict object, or written by an incompatible release")]
     Unknown,
-    #[error("it is damaged")]
+    #[error("object checksum mismatch")]
     Damaged,
-    #[error("it cannot be read: {0}")]
+    #[error("invalid object content: {0}")]
     Content(#[from] RecordFault),
 }
 
-/// Puts an object together.
+/// Wraps `content` in a header and a checksum.
 pub(crate) fn pack(stamp: Stamp, content: Vec<Bytes>) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(HEAD_BYTES);
     head.put_u32(MAGIC);
@@ -72,7 +74,7 @@ pub(crate) fn pack(stamp: Stamp, content: Vec<Bytes>) -> Vec<Bytes> {
     parts
 }
 
-/// Takes an object apart.
+/// Verifies an object and splits it into its header and content.
 pub(crate) fn unpack(bytes: &Bytes) -> Result<(Stamp, Bytes), ObjectFault> {
     if bytes.len() < HEAD_BYTES + CRC_BYTES || bytes[..4] != MAGIC.to_be_bytes() {
         return Err(ObjectFault::Unknown);
@@ -98,7 +100,7 @@ pub(crate) fn unpack(bytes: &Bytes) -> Result<(Stamp, Bytes), ObjectFault> {
     Ok((stamp, bytes.slice(HEAD_BYTES..bytes.len() - CRC_BYTES)))
 }
 
-/// Whether an object is a seal.
+/// Returns whether an object is a seal.
 pub(crate) fn is_seal(bytes: &Bytes) -> bool {
     unpack(bytes).is_ok_and(|(stamp, _)| stamp.kind == Kind::Seal)
 }
@@ -109,7 +111,7 @@ mod tests {
     use crate::batch::join;
 
     #[test]
-    fn an_object_says_who_wrote_it_and_whether_it_is_whole() {
+    fn object_header_round_trips_and_corruption_is_detected() {
         let stamp = Stamp { kind: Kind::Seal, writer: Life(7), nonce: 9 };
         let parts = pack(stamp, alloc::vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")]);
         let bytes = join(&parts);

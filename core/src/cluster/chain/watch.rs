@@ -1,10 +1,12 @@
-//! Watching another life: whoever writes nothing for a lease is sealed.
+//! Failure detection: monitors the journal of another incarnation and seals it if nothing is
+//! written for a lease.
 //!
-//! Clocks decide only when to try. That a life is over is decided by who creates the next number of
-//! its journal: it, and then it lives, or its watcher, and then nothing that it does ever counts.
+//! Clocks only decide when to attempt a seal. The outcome is decided by which side creates the next
+//! journal object. If the monitored broker wins, it is alive. If the detector wins, nothing that
+//! the broker writes afterwards is committed.
 //!
-//! Numbers that a checkpoint covers are deleted. A watcher that slept may create one of those and
-//! take it for a seal: so it looks for a newer checkpoint before it believes itself.
+//! Objects covered by a checkpoint are deleted, so a detector that was paused may write its seal at
+//! such a number. It therefore checks for a newer checkpoint before it treats a seal as valid.
 
 use alloc::vec::Vec;
 
@@ -16,40 +18,45 @@ use crate::cluster::{Life, Pause};
 use crate::mark;
 use crate::time::Timestamp;
 
-/// What is found out next.
+/// The next step of a failure detector.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Is the next number there? That costs a twelfth of a list. So many before it just were.
+    /// Check whether the next object exists, which costs a twelfth of a LIST. The value counts the
+    /// consecutive objects that were just found.
     Probing(u8),
-    /// Which numbers are there?
+    /// List the incarnation's objects.
     Looking,
-    /// Is the last one a seal? Its writer may not have lived to say so, and there is one for each life.
+    /// Check whether the last object is already a seal. Its writer may have crashed before
+    /// recording it in the metadata, and an incarnation should have only one.
     Peeking,
-    /// Who creates the next one?
+    /// Try to create the next object as a seal.
     Sealing(Creation),
-    /// Does a newer checkpoint say that the seal is on deleted ground?
+    /// Check whether a newer checkpoint covers the seal's number, which makes the seal invalid.
     Judging,
-    /// It does: the seal goes.
+    /// The seal is invalid, so delete it.
     Voiding,
-    /// It does not: the life is over.
+    /// The seal is valid and the incarnation has ended.
     Over,
 }
 
-/// A life that is watched.
+/// The failure detector for one incarnation.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     life: Life,
-    /// How long it may be silent, 0 for one whose process is gone.
+    /// The time for which the journal may go without a write; 0 if the process is known to be dead.
     patience_ms: u64,
-    /// How often it is looked at. Its silence may be so much older than is known.
+    /// The polling interval. The last write may be up to this much older than observed.
     pub(crate) look_ms: u64,
-    /// When the next number was last missing, and a time after which it has written something.
+    /// The time at which the next object was last found missing, and (next field) a time after
+    /// which the broker is known to have written.
     missed_at: Timestamp,
     alive_at: Timestamp,
-    /// The first number that was missing when it was last looked at, and since when.
+    /// The first missing object number at the last check, and (next field) the time since which it
+    /// has been missing.
     end: u64,
     since: Option<Timestamp>,
-    /// A bucket that did not answer here may not have there either: it gets the time to try again.
+    /// No seal is attempted before this time. A bucket that failed for this broker may also have
+    /// failed for the monitored one, which needs time to retry.
     spared_until: Timestamp,
     step: Step,
     is_waiting: bool,
@@ -58,7 +65,8 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Watches a life. With a drift of clocks a lease is a tenth longer here than there.
+    /// Creates a detector for an incarnation. The timeout is a tenth longer than the lease to allow
+    /// for clock drift.
     pub(crate) fn new(life: Life, lease_ms: u64) -> Self {
         Self {
             life,
@@ -76,7 +84,7 @@ impl Watch {
         }
     }
 
-    /// Ends a life whose process is known to be gone.
+    /// Creates a detector that immediately seals an incarnation whose process is known to be dead.
     pub(crate) fn of_the_dead(life: Life) -> Self {
         Self { patience_ms: 0, ..Self::new(life, 0) }
     }
@@ -89,7 +97,7 @@ impl Watch {
         (!self.is_waiting && !matches!(self.step, Step::Over)).then_some(self.next_at)
     }
 
-    /// The next operation, if one is due.
+    /// Returns the next operation, if one is due.
     pub(crate) fn op(&mut self, now: Timestamp) -> Option<BucketOp> {
         if self.is_waiting || self.next_at > now {
             return None;
@@ -106,7 +114,7 @@ impl Watch {
         Some(op)
     }
 
-    /// It has written something: all begins anew.
+    /// Restarts the timeout because the journal has grown.
     fn grew(&mut self, now: Timestamp, end: u64) {
         let is_busy = self.patience_ms == 0 || end != self.end + 1;
         self.step = if is_busy { Step::Looking } else { Step::Probing(0) };
@@ -114,15 +122,16 @@ impl Watch {
         self.next_at = now.after_ms(self.look_ms);
     }
 
-    /// It has not: it is looked at again, and at last by a list.
+    /// Schedules the next check after finding no new object. The last check before the timeout is a
+    /// LIST.
     fn wait(&mut self, now: Timestamp) {
         let over = self.since.unwrap_or(now).after_ms(self.patience_ms).max(self.spared_until);
         (self.missed_at, self.next_at) = (now, now.after_ms(self.look_ms).min(over));
         self.step = if self.next_at < over { Step::Probing(0) } else { Step::Looking };
     }
 
-    /// Takes the answer to the last operation; where the life was sealed, if it was. `writer` and
-    /// `nonce` are for a seal, if one is to be written next.
+    /// Handles the result of the last operation. Returns the number of the seal once the
+    /// incarnation is sealed. `writer` and `nonce` are used if a seal is to be written next.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
@@ -154,7 +163,7 @@ impl Watch {
         self.pause = Pause::default();
         match (&self.step, outcome) {
             (Step::Probing(_), BucketOutcome::Absent) => self.wait(now),
-            // An idle life may write just after one look and just before the next.
+            // An idle broker may write just after one check and again just before the next.
             (&Step::Probing(found @ (0 | 1)), _) => {
                 self.grew(now, self.end + 1);
                 (self.step, self.next_at) = (Step::Probing(found + 1), now);
@@ -220,7 +229,8 @@ mod tests {
         bucket.objects.insert(key, "a member's".into());
     }
 
-    /// Watches for so many ms; where it was sealed.
+    /// Runs the detector from `from` to `to` ms. Returns the time and the object number of the
+    /// seal, if any.
     fn watch(
         watch: &mut Watch,
         (from, to): (u64, u64),
@@ -241,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn who_writes_is_left_alone_and_who_is_silent_for_a_lease_is_sealed_behind_its_last_number() {
+    fn journal_is_sealed_only_after_a_lease_without_writes() {
         let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
         let sealed = watch(&mut watched, (0, 20_000), &mut bucket, |ms, bucket| {
             if ms % 1_000 == 0 && ms < 9_000 {
@@ -250,18 +260,22 @@ mod tests {
                 }
             }
         });
-        let (ms, end) = sealed.expect("it is sealed");
+        let (ms, end) = sealed.expect("the journal is sealed");
         assert_eq!(end, 90);
         assert!((8_000 + LEASE_MS..8_000 + LEASE_MS + 1_500).contains(&ms), "{ms}");
-        assert!(bucket.objects.contains_key(&keys::journal(LIFE, 90)), "the seal stays");
+        assert!(
+            bucket.objects.contains_key(&keys::journal(LIFE, 90)),
+            "the seal must not be deleted"
+        );
     }
 
     #[test]
-    fn a_seal_on_deleted_ground_is_none() {
+    fn seal_below_a_newer_checkpoint_is_invalid() {
         let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
         write(&mut bucket, keys::journal(LIFE, 0));
         assert_eq!(watch(&mut watched, (0, 3_299), &mut bucket, |_, _| {}), None);
-        // While the watcher looks for the last time, all it knows of is covered and deleted.
+        // During the detector's last LIST, every object that it knows of is checkpointed and
+        // deleted.
         let now = Timestamp(3_300_000);
         let look = watched.op(now).unwrap();
         let result = Ok(bucket.perform(look));
@@ -270,11 +284,11 @@ mod tests {
         write(&mut bucket, keys::checkpoint(LIFE, 9));
         write(&mut bucket, keys::journal(LIFE, 9));
         assert_eq!(watch(&mut watched, (3_300, 5_000), &mut bucket, |_, _| {}), None);
-        assert_eq!(bucket.objects.len(), 2, "what it wrote is gone again");
+        assert_eq!(bucket.objects.len(), 2, "the invalid seal must be deleted");
     }
 
     #[test]
-    fn a_life_has_one_seal_also_when_its_writer_did_not_live_to_say_so() {
+    fn existing_seal_is_reused_after_its_writer_crashes() {
         let (mut bucket, mut first) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
         write(&mut bucket, keys::journal(LIFE, 0));
         let sealed = watch(&mut first, (0, 9_000), &mut bucket, |_, _| {});
@@ -285,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_sealed_for_the_time_in_which_the_bucket_was_away() {
+    fn bucket_outage_does_not_count_towards_the_lease() {
         let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
         assert_eq!(watch(&mut watched, (0, 1), &mut bucket, |_, _| {}), None);
         for now in (1..10_000).map(|ms| Timestamp(ms * 1_000)) {
@@ -298,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_is_gone_is_sealed_at_once() {
+    fn dead_process_is_sealed_immediately() {
         let (mut bucket, mut watched) = (Bucket::default(), Watch::of_the_dead(LIFE));
         write(&mut bucket, keys::journal(LIFE, 0));
         assert_eq!(watch(&mut watched, (0, 1), &mut bucket, |_, _| {}), Some((0, 1)));

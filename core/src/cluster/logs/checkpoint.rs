@@ -1,9 +1,10 @@
-//! A checkpoint of a life: what its journal says below some number, so that the journal stays short
-//! and whoever takes over reads little.
+//! Checkpoints of an incarnation's journal. A checkpoint captures the state below some object
+//! number, which keeps the journal short and takeovers cheap.
 //!
-//! Batches of a log that has enough of them go to pieces; those of others stay in the checkpoint. What
-//! it says is fixed when it begins. It is created last, when all that it names is there and all that it
-//! covers is committed.
+//! A log with a large enough tail is flushed to remote segments; smaller tails are stored inline in
+//! the checkpoint. The content is fixed when the checkpoint begins. The checkpoint object is
+//! written last, once every object that it references exists and everything that it covers is
+//! committed.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -20,34 +21,35 @@ use crate::cluster::{BucketOp, Life, Stored, keys};
 use crate::partition::Partition;
 use crate::types::PartitionId;
 
-/// Objects on their way at once.
+/// The maximum number of PUTs in flight.
 const FLYING_MAX: usize = 32;
 
-/// A log whose front is another once the checkpoint is there.
+/// A log whose flushed prefix grows when the checkpoint completes.
 #[derive(Clone, Debug)]
 struct Cut {
     of: Led,
-    /// How many batches of its tail went there.
+    /// The number of tail batches that were flushed.
     batches: usize,
-    /// With the new pieces alone: the others may be merged meanwhile.
+    /// The new prefix. It lists only the new segments, because the older ones may be merged in the
+    /// meantime.
     front: Front,
 }
 
 /// A checkpoint that is being written.
 #[derive(Clone, Debug)]
 pub(crate) struct Checkpoint {
-    /// The first number of the journal that it does not cover.
+    /// The first journal object number that the checkpoint does not cover.
     pub(crate) covers: u64,
     cuts: Vec<Cut>,
     unwritten: Vec<BucketOp>,
     flying: usize,
     itself: Option<BucketOp>,
-    /// Objects that it does not name, and no later one will.
+    /// Objects that neither this checkpoint nor any later one references.
     unneeded: Vec<(Led, String)>,
 }
 
 impl Checkpoint {
-    /// Describes all logs. Those that are not `led` any more stay as they are.
+    /// Begins a checkpoint of all logs. Logs that are no longer in `led` are recorded unchanged.
     pub(crate) fn begin(
         (life, covers): (Life, u64),
         logs: &mut Logs,
@@ -58,7 +60,7 @@ impl Checkpoint {
         let (cuts, unwritten, unneeded) = (Vec::new(), Vec::new(), Vec::new());
         let mut checkpoint = Self { covers, cuts, unwritten, flying: 0, itself: None, unneeded };
         let (mut described, mut room) = (Described::default(), rules.carried_bytes_max());
-        // Where there is no room for all tails the smallest stay.
+        // If not all tails fit inline, keep the smallest ones.
         let mut all: Vec<_> = logs.iter_mut().map(|(of, it)| (it.tail_bytes(), *of, it)).collect();
         all.sort_by_key(|(bytes, ..)| *bytes);
         for (bytes, of, image) in all {
@@ -90,7 +92,7 @@ impl Checkpoint {
         checkpoint
     }
 
-    /// The front of a log with all of its tail.
+    /// Flushes the whole tail of a log to new segments and returns the resulting prefix.
     fn cut(&mut self, of: Led, image: &mut Image, log: Option<&Partition>, rules: &Rules) -> Front {
         image.drop_apart();
         image.carried_bytes = 0;
@@ -121,7 +123,7 @@ impl Checkpoint {
         Front { pieces, end: image.end(), known, apart, ..*front }
     }
 
-    /// The next object to create, when the journal is committed below this number.
+    /// Returns the next PUT, given that the journal is committed below `committed`.
     pub(crate) fn op(&mut self, committed: u64) -> Option<BucketOp> {
         let op = if self.flying == 0 && self.unwritten.is_empty() {
             self.itself.take_if(|_| committed >= self.covers)
@@ -132,13 +134,14 @@ impl Checkpoint {
         op
     }
 
-    /// An object is there; whether that was the checkpoint itself.
+    /// Records a completed PUT. Returns whether it was the checkpoint object itself.
     pub(crate) const fn created(&mut self) -> bool {
         self.flying -= 1;
         self.itself.is_none()
     }
 
-    /// It is there: what has left the journal by it, and the objects that it does without.
+    /// Applies the completed checkpoint to `logs`. Returns the new remote segments and the objects
+    /// that are no longer referenced.
     pub(crate) fn finish(self, logs: &mut Logs) -> (Vec<Stored>, Vec<(Led, String)>) {
         let mut stored = Vec::new();
         for Cut { of, batches, mut front } in self.cuts {

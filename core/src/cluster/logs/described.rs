@@ -1,15 +1,16 @@
-//! What a checkpoint says of each log, byte for byte. Persisted.
+//! The persisted format of each log's entry in a checkpoint.
 //!
 //! ```text
 //! topic id u128, partition i32, leader epoch i32, log start i64, clean end i64
-//! pieces [base i64, end i64, epoch i32, number u64, bytes u64, first timestamp i64, largest i64, its offset i64]
-//! holes end i64, end of the pieces i64
-//! the object with what is known, or null; its length u32; without an object, what is known
+//! segments [base i64, end i64, epoch i32, number u64, bytes u64,
+//!           first timestamp i64, max timestamp i64, offset of max timestamp i64]
+//! holes end i64, end of the segments i64
+//! key of the log state object or null, log state length u32, log state (if the key is null)
 //! tail [length i32, batch]
 //! ```
 //!
-//! Format 1 has neither the third line nor the fourth. What is known stands behind the batches of each
-//! piece there, and its length u32 in place of the first timestamp.
+//! Format 1 lacks the two lines between the segments and the tail. It stores the log state after
+//! the batches of each segment, and its length (u32) in place of the first timestamp.
 
 use alloc::vec::Vec;
 
@@ -24,7 +25,7 @@ use crate::cluster::chain::object::Kind;
 use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_nullable_string};
 use crate::types::{Offset, PartitionId, TopicId};
 
-/// The content of a checkpoint that is being written.
+/// An encoder for the content of a checkpoint.
 #[derive(Debug, Default)]
 pub(crate) struct Described {
     parts: Vec<Bytes>,
@@ -63,7 +64,10 @@ impl Described {
             open.put_u32(apart.length);
         } else {
             let known = front.known.encode();
-            open.put_u32(u32::try_from(known.len()).expect("much of it stands apart"));
+            open.put_u32(
+                u32::try_from(known.len())
+                    .expect("a large log state is stored in a separate object"),
+            );
             open.put_slice(&known);
         }
         put_compact_length(open, tail.len());
@@ -78,7 +82,7 @@ impl Described {
     }
 }
 
-/// Reads all that a checkpoint says.
+/// Decodes the content of a checkpoint.
 pub(crate) fn decode(kind: Kind, bytes: &Bytes) -> Result<Logs, RecordFault> {
     let mut reader = Reader::new(bytes);
     let mut logs = Logs::new();
@@ -138,7 +142,7 @@ mod tests {
     use crate::cluster::chain::changes::tests::batch;
 
     #[test]
-    fn logs_survive_a_round_trip_and_cut_ones_are_refused() {
+    fn checkpoint_round_trips_and_truncated_input_is_rejected() {
         let led = (PartitionId { topic_id: TopicId(5), partition: 2 }, 4);
         let (first_timestamp, max_timestamp) = (4, (5, 6));
         let piece = Piece {

@@ -1,5 +1,7 @@
-//! What a member knows of the logs that it leads, or led until somebody else's checkpoint has them:
-//! where their batches are in the bucket, and those that are only in a journal.
+//! The in-memory image of each log that a broker leads: its remote segments, and the batches that
+//! are only in a journal.
+//!
+//! After a leader change, the image is kept until the new leader's checkpoint covers the log.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -11,13 +13,13 @@ use crate::batch::StoredBatch;
 use crate::cluster::Change;
 use crate::types::{Offset, PartitionId};
 
-/// A leadership of a partition, by its epoch.
+/// A partition and a leader epoch.
 pub(crate) type Led = (PartitionId, i32);
 
-/// The logs of a life.
+/// The logs of an incarnation.
 pub(crate) type Logs = BTreeMap<Led, Image>;
 
-/// Where that which is [`Known`] of a log stands, when it is too much to stand in each checkpoint.
+/// The location of a [`Known`] that is too large to be stored inline in every checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Apart {
     pub(crate) key: String,
@@ -25,39 +27,40 @@ pub(crate) struct Apart {
     pub(crate) length: u32,
 }
 
-/// What of a log has left the journal.
+/// The part of a log that has been flushed from the journal to remote segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Front {
-    /// Ascending, without gaps, but for those that lay below the log's start.
+    /// The segments, in offset order and without gaps. Those below the log start offset have been
+    /// dropped.
     pub(crate) pieces: Vec<Piece>,
-    /// The offset behind all that ever were.
+    /// The offset after the last segment ever flushed.
     pub(crate) end: Offset,
-    /// What is known as of there.
+    /// The log state as of `end`.
     pub(crate) known: Known,
     pub(crate) apart: Option<Apart>,
-    /// Compaction has seen the keys of everything below.
+    /// The offset below which compaction has processed all keys.
     pub(crate) clean_end: Offset,
-    /// It may have left holes below.
+    /// The offset below which compaction may have left gaps.
     pub(crate) holes_end: Offset,
 }
 
-/// A log.
+/// The image of one log in the bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Image {
     pub(crate) log_start: Offset,
     pub(crate) front: Front,
-    /// What follows the front.
+    /// The batches after the flushed prefix.
     pub(crate) tail: Vec<StoredBatch>,
-    /// Bytes that checkpoints have spent on the tail.
+    /// The total bytes that checkpoints have spent on storing the tail inline.
     pub(crate) carried_bytes: u64,
-    /// Objects of it that the next checkpoint will not name.
+    /// Objects of this log that the next checkpoint will not reference.
     pub(crate) unneeded: Vec<String>,
-    /// The last number that this leader gave to objects.
+    /// The last object number that this leader assigned.
     pub(crate) last_number: u64,
 }
 
 impl Image {
-    /// The offset behind the last batch.
+    /// Returns the offset after the last batch.
     pub(crate) fn end(&self) -> Offset {
         self.tail.last().map_or(self.front.end, |batch| batch.last_offset() + 1)
     }
@@ -66,7 +69,7 @@ impl Image {
         self.tail.iter().map(|batch| batch.size() as u64).sum()
     }
 
-    /// Takes a change.
+    /// Applies a change.
     pub(crate) fn change(&mut self, what: &Change) {
         match what {
             Change::Append(batch) => self.tail.push(batch.clone()),
@@ -79,29 +82,29 @@ impl Image {
         self.last_number
     }
 
-    /// The objects that it needs.
+    /// Returns the keys of the objects that the log references.
     pub(crate) fn names(&self, id: PartitionId) -> impl Iterator<Item = String> {
         let pieces = self.front.pieces.iter().map(move |piece| piece.key(id));
         pieces.chain(self.front.apart.iter().map(|apart| apart.key.clone()))
     }
 
-    /// Whether all of its tail was deleted.
+    /// Returns whether the tail is non-empty and entirely below the log start offset.
     pub(crate) fn has_dead_tail(&self) -> bool {
         !self.tail.is_empty() && self.end() <= self.log_start
     }
 
-    /// Lets go of the pieces that lie wholly below the log's start.
+    /// Drops the segments that are entirely below the log start offset.
     pub(crate) fn drop_dead_pieces(&mut self, id: PartitionId) {
         let below = self.front.pieces.partition_point(|piece| piece.end <= self.log_start);
         self.unneeded.extend(self.front.pieces.drain(..below).map(|piece| piece.key(id)));
     }
 
-    /// What is known is another now, so its object is of no use.
+    /// Drops the reference to the log state object, which is stale once the state has changed.
     pub(crate) fn drop_apart(&mut self) {
         self.unneeded.extend(self.front.apart.take().map(|apart| apart.key));
     }
 
-    /// These pieces take the place of those that have the same offsets.
+    /// Replaces the segments that cover the same offsets as `new`.
     pub(crate) fn replace(&mut self, id: PartitionId, new: &[Piece]) {
         let (Some(first), Some(last)) = (new.first(), new.last()) else { return };
         let pieces = &mut self.front.pieces;

@@ -1,5 +1,5 @@
-//! What has to be known of batches that nobody reads again: their producers, the transactions that
-//! were aborted in them, and the epochs of their leaders.
+//! The state derived from flushed batches, saved so that they need not be read again: producers,
+//! aborted transactions and leader epochs.
 
 use alloc::vec::Vec;
 
@@ -14,20 +14,20 @@ fn summary(batch: &StoredBatch) -> BatchSummary {
     BatchSummary { header: *batch.header(), marker: parse_marker(batch) }
 }
 
-/// What is known of a log below some offset.
+/// The state of a log as of some offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Known {
-    /// Its producers, as Apache Kafka's snapshots have them; empty when there were none.
+    /// The producer state in Apache Kafka's snapshot format; empty if there were no producers.
     pub(crate) producers: Bytes,
-    /// Aborted transactions, ascending by marker.
+    /// The aborted transactions, ordered by marker offset.
     pub(crate) aborted: Vec<AbortedTxn>,
-    /// The leaders' epochs with their first offsets.
+    /// The leader epochs with their start offsets.
     pub(crate) leader_epochs: Vec<(i32, Offset)>,
 }
 
 impl Known {
-    /// The same after further batches, which follow at `from`. Producers that were idle for longer
-    /// than `expiration_ms` at `now_ms` are forgotten.
+    /// Returns the state after applying `batches`, which start at `from`. Producers that have been
+    /// idle for longer than `expiration_ms` at `now_ms` are expired.
     pub(crate) fn after(
         &self,
         id: PartitionId,
@@ -45,7 +45,7 @@ impl Known {
         Self { producers: partition.snapshot(), aborted, leader_epochs }
     }
 
-    /// The log as its leader would have it, if it ended here.
+    /// Rebuilds the partition as its leader would have it if the log ended at `end`.
     pub(crate) fn partition(
         &self,
         id: PartitionId,
@@ -78,7 +78,7 @@ impl Known {
         Partition::recover(id, log.topic.clone(), config, epoch, &log, now_ms)
     }
 
-    /// About what it takes when it is written.
+    /// Returns the approximate encoded size, in bytes.
     pub(crate) const fn bytes(&self) -> u64 {
         (self.producers.len() + 32 * self.aborted.len() + 12 * self.leader_epochs.len()) as u64
     }
@@ -127,7 +127,8 @@ mod tests {
 
     const ID: PartitionId = PartitionId { topic_id: TopicId(1), partition: 0 };
 
-    /// Two transactions of one producer, the first of them aborted.
+    /// Returns the batches of one producer: an aborted transaction, a committed one and an open
+    /// one.
     fn batches() -> Vec<StoredBatch> {
         let data = |sequence| {
             let mut batch = BatchBuilder::new(5).producer(7, 1, sequence).transactional();
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_is_the_same_however_often_it_was_written_on_the_way() {
+    fn log_state_is_independent_of_intermediate_snapshots() {
         let batches = batches();
         let after = |known: &Known, from: usize, to: usize| {
             let from_offset = i64::try_from(from).unwrap();
@@ -162,7 +163,7 @@ mod tests {
         for cut in 1..batches.len() {
             let first = after(&Known::default(), 0, cut);
             let first = Known::decode(&first.encode()).unwrap();
-            assert_eq!(after(&first, cut, batches.len()), whole, "cut at {cut}");
+            assert_eq!(after(&first, cut, batches.len()), whole, "snapshot after {cut} batches");
         }
     }
 }

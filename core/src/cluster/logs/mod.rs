@@ -1,5 +1,5 @@
-//! Logs in the bucket: how their batches get from a journal into objects of their own, and how
-//! they are found and read there.
+//! Logs in the bucket: flushing batches from a journal to remote segments, and locating and reading
+//! those segments.
 
 pub(super) mod checkpoint;
 pub(super) mod described;

@@ -1,4 +1,5 @@
-//! Batches of one log in an object of their own, as Apache Kafka has them in a segment.
+//! Remote segments: objects that hold the batches of one log, in the format of an Apache Kafka
+//! segment.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,36 +11,37 @@ use crate::cluster::{BucketOp, keys};
 use crate::file::Elsewhere;
 use crate::types::{Offset, PartitionId};
 
-/// Such an object.
+/// The metadata of a remote segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
-    /// Where the piece before it ends.
+    /// The end offset of the previous segment.
     pub(crate) base: Offset,
-    /// The offset behind its batches.
+    /// The offset after the last batch.
     pub(crate) end: Offset,
-    /// The epoch of the leader that wrote it, and a number that this leader gave no other of this base.
+    /// The epoch of the leader that wrote the segment, and (next field) a number that is unique for
+    /// that leader and base offset.
     pub(crate) epoch: i32,
     pub(crate) number: u64,
     pub(crate) bytes: u64,
-    /// Largest timestamp of its first batch in ms: what its age counts from.
+    /// The maximum timestamp of the first batch, in ms. The segment's age is measured from it.
     pub(crate) first_timestamp: i64,
-    /// Largest record timestamp in ms, and the last offset of the first batch that has it.
+    /// The maximum record timestamp in ms, and the last offset of the first batch that has it.
     pub(crate) max_timestamp: (i64, Offset),
 }
 
 impl Piece {
-    /// The object's name.
+    /// Returns the object key.
     pub(crate) fn key(&self, id: PartitionId) -> String {
         keys::segment(id, self.base, self.epoch, self.number)
     }
 
-    /// What brings all of its batches.
+    /// Returns the operation that reads the whole segment.
     pub(crate) fn read(&self, id: PartitionId) -> BucketOp {
         let length = u32::try_from(self.bytes).unwrap_or(u32::MAX);
         BucketOp::Read { key: self.key(id), position: 0, length }
     }
 
-    /// Where readers find it.
+    /// Returns the descriptor with which the store reads the segment.
     pub(crate) fn elsewhere(&self, id: PartitionId) -> Elsewhere {
         let Self { base, end, bytes, .. } = *self;
         let (max_timestamp, max_timestamp_offset) = self.max_timestamp;
@@ -48,10 +50,10 @@ impl Piece {
     }
 }
 
-/// Parts from this size on are shared, not copied.
+/// Buffers of at least this size are shared instead of copied.
 const SHARED_BYTES_MIN: usize = 4096;
 
-/// Pieces that are put together, one after the other.
+/// A builder of consecutive remote segments.
 #[derive(Clone, Debug)]
 pub(crate) struct Filling {
     id: PartitionId,
@@ -72,12 +74,12 @@ impl Filling {
         self.piece.bytes
     }
 
-    /// Adds a batch that stays in memory anyway.
+    /// Adds a batch that stays in memory anyway, sharing its large buffers.
     pub(crate) fn add(&mut self, batch: &StoredBatch) {
         self.add_batch(batch, SHARED_BYTES_MIN);
     }
 
-    /// Adds a batch without keeping alive what it was cut from.
+    /// Adds a copy of a batch, so that the buffer it was sliced from can be freed.
     pub(crate) fn add_copy(&mut self, batch: &StoredBatch) {
         self.add_batch(batch, usize::MAX);
     }
@@ -94,7 +96,7 @@ impl Filling {
         }
     }
 
-    /// Adds all of another piece.
+    /// Adds the whole content of another segment.
     pub(crate) fn add_piece(&mut self, piece: &Piece, bytes: Bytes) {
         self.grow(piece.end, piece.bytes, piece.first_timestamp, piece.max_timestamp);
         self.parts.extend([self.open.split().freeze(), bytes]);
@@ -111,7 +113,8 @@ impl Filling {
         (piece.end, piece.bytes) = (end, piece.bytes + bytes);
     }
 
-    /// Ends the piece, unless it is empty: it, and what creates it. The next one begins behind it.
+    /// Finishes the current segment and returns it with its PUT, or `None` if it is empty. The next
+    /// segment starts at its end.
     pub(crate) fn cut(&mut self) -> Option<(Piece, BucketOp)> {
         let piece = Some(self.piece).filter(|piece| piece.bytes > 0)?;
         let next = Self::new((self.id, piece.epoch), piece.number, piece.end);

@@ -1,7 +1,7 @@
-//! Reads of pieces, for consumers and for coordinators that load.
+//! Reads of remote segments, for consumers and for loading coordinators.
 //!
-//! A piece is read in blocks, which stay in memory for a while: readers ask for less than a request is
-//! worth, and for the same again. The blocks behind a read are asked for before anybody wants them.
+//! A segment is read in blocks, which are cached because readers request ranges that are too small
+//! to justify a GET, and often repeat them. The blocks after each read are prefetched.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -13,28 +13,30 @@ use bytes::Bytes;
 use crate::batch::join;
 use crate::cluster::{BucketOp, BucketOutcome};
 
-/// Blocks in memory or on their way, but for those that somebody waits for.
+/// The maximum number of cached or in-flight blocks. Blocks that a read is waiting for may exceed
+/// it.
 const BLOCKS_MAX: usize = 64;
-/// Blocks that are read ahead of one reader.
+/// The number of blocks prefetched for one reader.
 const AHEAD_BLOCKS: u64 = 8;
-/// Of all readers: more would push each other out before they are read.
+/// The maximum number of prefetched blocks across all readers. More would evict each other before
+/// being read.
 const AHEAD_BLOCKS_MAX: usize = BLOCKS_MAX / 2;
 
-/// An object's name, and which of its blocks.
+/// An object key and a block index.
 pub(crate) type BlockId = (Arc<str>, u64);
 
 #[derive(Clone, Debug)]
 struct Block {
     bytes: Option<Bytes>,
-    /// The reads that wait for it.
+    /// The reads that are waiting for the block.
     waiting: Vec<u64>,
-    /// Which read came near it last, counted.
+    /// The sequence number of the last read that used or prefetched the block, for LRU eviction.
     used: u64,
-    /// Nobody has wanted it yet.
+    /// Whether the block was prefetched and no read has requested it yet.
     is_ahead: bool,
 }
 
-/// A read that waits.
+/// A read that is waiting for blocks.
 #[derive(Clone, Debug)]
 struct Read {
     range: Range<u64>,
@@ -42,7 +44,7 @@ struct Read {
     blocks: u64,
 }
 
-/// All reads, and their blocks.
+/// The block cache and the pending reads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reads {
     block_bytes: u64,
@@ -54,12 +56,13 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    /// Reads that keep so many bytes in memory.
+    /// Creates a cache with a capacity of about `bytes`.
     pub(crate) fn new(bytes: u64) -> Self {
         Self { block_bytes: (bytes / BLOCKS_MAX as u64).clamp(1, 8 << 20), ..Self::default() }
     }
 
-    /// Begins a read of an object of so many bytes; `ticket` is what whoever asks calls it.
+    /// Starts a read of `range` from an object of `bytes` bytes. `ticket` is the caller's id for
+    /// the read.
     pub(crate) fn begin(&mut self, ticket: u64, (key, bytes): (&str, u64), range: Range<u64>) {
         let range = range.start..range.end.min(bytes);
         if range.is_empty() {
@@ -89,7 +92,7 @@ impl Reads {
         let block = self.blocks.entry(id).or_insert_with_key(|id| {
             let position = id.1 * self.block_bytes;
             let length = self.block_bytes.min(object_bytes - position);
-            let length = u32::try_from(length).expect("a block has a few MiB");
+            let length = u32::try_from(length).expect("a block is at most 8 MiB");
             let op = BucketOp::Read { key: (*id.0).into(), position, length };
             self.ops.push_back((id.clone(), op));
             Block { bytes: None, waiting: Vec::new(), used: 0, is_ahead: true }
@@ -98,7 +101,7 @@ impl Reads {
         block
     }
 
-    /// Gives a read its part of a block.
+    /// Delivers the relevant part of a block to a read.
     fn give(&mut self, ticket: u64, index: u64, bytes: &Bytes) {
         let Some(read) = self.reads.get_mut(&ticket) else { return };
         let [from, to] = [read.range.start, read.range.end].map(|position| {
@@ -121,12 +124,12 @@ impl Reads {
         }
     }
 
-    /// The next operation.
+    /// Returns the next operation.
     pub(crate) fn op(&mut self) -> Option<(BlockId, BucketOp)> {
         self.ops.pop_front()
     }
 
-    /// Takes the end of one.
+    /// Handles the outcome of a block read.
     pub(crate) fn answered(&mut self, id: &BlockId, outcome: BucketOutcome) {
         let Some(block) = self.blocks.get_mut(id) else { return };
         let waiting = core::mem::take(&mut block.waiting);
@@ -140,7 +143,7 @@ impl Reads {
         self.ended.extend(failed.map(|ticket| (ticket, None)));
     }
 
-    /// A read that has ended: what it brought, or `None` of an object that is gone.
+    /// Returns a completed read with its bytes, or with `None` if the object no longer exists.
     pub(crate) fn take(&mut self) -> Option<(u64, Option<Bytes>)> {
         self.ended.pop_front()
     }
@@ -155,7 +158,8 @@ mod tests {
 
     const BYTES: u64 = 2_005;
 
-    /// Reads ranges of one object; how many requests that took, and for how many reads it waited.
+    /// Reads ranges of one object. Returns the number of GETs and the number of reads that had to
+    /// wait.
     fn read_all(ranges: impl IntoIterator<Item = Range<u64>>) -> (usize, usize) {
         let object: Bytes = (0..BYTES).map(|at| u8::try_from(at % 251).unwrap()).collect();
         let (mut bucket, mut reads) = (Bucket::default(), Reads::new(640));
@@ -177,13 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn who_reads_on_waits_once_and_each_block_is_asked_for_once() {
+    fn sequential_reader_waits_once_and_fetches_each_block_once() {
         assert_eq!(read_all((0..BYTES).step_by(7).map(|at| at..at + 12)), (201, 1));
     }
 
     proptest! {
         #[test]
-        fn any_read_gets_its_bytes(ranges in prop::collection::vec((0..2_100_u64, 0..900_u64), 0..20)) {
+        fn arbitrary_ranges_return_the_correct_bytes(ranges in prop::collection::vec((0..2_100_u64, 0..900_u64), 0..20)) {
             read_all(ranges.into_iter().map(|(from, length)| from..from + length));
         }
     }

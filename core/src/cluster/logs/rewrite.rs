@@ -1,7 +1,8 @@
-//! Pieces of a log written anew: compacted, or only merged.
+//! Rewrites the remote segments of a log, either to compact them or to merge small ones.
 //!
-//! Members need no other's word for it: only a log's leader writes objects of it, and the old ones go
-//! when no checkpoint names them any more. However large the log, a few pieces are in memory at once.
+//! This needs no coordination between brokers: only the leader writes a log's objects, and the old
+//! ones are deleted once no checkpoint references them. Only a few segments are in memory at a
+//! time, regardless of the size of the log.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -17,48 +18,49 @@ use crate::cluster::{BucketOp, BucketOutcome, Stored};
 use crate::mark;
 use crate::partition::Partition;
 
-/// Pieces that are read ahead at most.
+/// The maximum number of segments that are read ahead.
 const AHEAD_MAX: usize = 16;
 
-/// What is done with each piece.
+/// The processing applied to each segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pass {
     Merge,
-    /// It tells its keys.
+    /// Collects the segment's keys into the offset map.
     Collect,
-    /// It loses what is outdated.
+    /// Removes superseded records.
     Filter,
 }
 
-/// What an operation is for.
+/// The purpose of an operation of a rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Read(usize),
     Write,
 }
 
-/// Pieces that are being written anew.
+/// A rewrite of remote segments in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Rewrite {
     pub(crate) of: Led,
     old: Vec<Piece>,
     pass: Pass,
-    /// The piece whose turn it is, and the first that was not asked for.
+    /// The index of the segment to process next, and (next field) of the first one not yet
+    /// requested.
     at: usize,
     asked: usize,
     read: BTreeMap<usize, Bytes>,
-    /// `None` while a job has it.
+    /// The cleaner; `None` while a job owns it.
     cleaner: Option<Box<Cleaner>>,
     filling: Filling,
     piece_bytes_max: u64,
-    /// What takes their place.
+    /// The replacement segments.
     pub(crate) new: Vec<Piece>,
     unwritten: Vec<BucketOp>,
     writing: usize,
 }
 
 impl Rewrite {
-    /// Begins, if the rules ask for it.
+    /// Begins a rewrite if the policy calls for compaction or a merge.
     pub(crate) fn begin(
         of: Led,
         image: &mut Image,
@@ -94,7 +96,7 @@ impl Rewrite {
         self.pass != Pass::Merge
     }
 
-    /// The next operation.
+    /// Returns the next operation.
     pub(crate) fn op(&mut self) -> Option<(Part, BucketOp)> {
         if let Some(op) = self.unwritten.pop() {
             return Some((Part::Write, op));
@@ -108,7 +110,7 @@ impl Rewrite {
         Some((Part::Read(self.asked - 1), piece.read(self.of.0)))
     }
 
-    /// Takes the end of an operation.
+    /// Handles the outcome of an operation.
     pub(crate) fn answered(
         &mut self,
         part: Part,
@@ -119,7 +121,7 @@ impl Rewrite {
             (Part::Read(at), BucketOutcome::Bytes(bytes))
                 if bytes.len() as u64 == self.old[at].bytes =>
             {
-                // One that the pass before has asked for is asked for again.
+                // Drop a segment that the previous pass requested; this pass requests it again.
                 if (self.at..self.asked).contains(&at) {
                     self.read.insert(at, bytes);
                 }
@@ -135,14 +137,14 @@ impl Rewrite {
         Ok(())
     }
 
-    /// The next piece of work that takes long.
+    /// Returns the next compaction job for a worker.
     pub(crate) fn job(&mut self) -> Option<Job> {
         let bytes = self.read.get(&self.at).filter(|_| self.writing == 0)?;
         let work = if self.pass == Pass::Collect { Job::collect } else { Job::filter };
         Some(work(self.cleaner.take()?, bytes.clone()))
     }
 
-    /// Takes what that has left.
+    /// Handles the result of a job.
     pub(crate) fn job_done(
         &mut self,
         JobDone { mut cleaner, piece }: JobDone,
@@ -150,7 +152,8 @@ impl Rewrite {
         let piece = piece?;
         self.read.remove(&self.at);
         if self.pass == Pass::Filter {
-            // What looks like the beginning of a batch must not take the rest along.
+            // Corrupt bytes that look like a partial batch must not cause the rest of the segment
+            // to be dropped.
             if piece.consumed != self.old[self.at].bytes {
                 return Err(Unreadable);
             }
@@ -187,15 +190,15 @@ impl Rewrite {
         }
     }
 
-    /// Whether all new pieces are there.
+    /// Returns whether all new segments have been written.
     pub(crate) const fn is_written(&self) -> bool {
         self.at == self.old.len() && self.writing == 0
     }
 
-    /// Puts them in the place of the old ones.
+    /// Replaces the old segments in `image` with the new ones.
     pub(crate) fn finish(self, image: &mut Image) -> Stored {
         let Self { of, new, cleaner, .. } = self;
-        let end = new.last().expect("the last batch stays, if only as an empty one").end;
+        let end = new.last().expect("compaction keeps the last batch, even if it is empty").end;
         image.replace(of.0, &new);
         let segments = new.iter().map(|piece| piece.elsewhere(of.0)).collect();
         let Some(mut cleaner) = cleaner else {
@@ -212,12 +215,13 @@ impl Rewrite {
     }
 }
 
-/// How many pieces are to be compacted, and how.
+/// Returns the number of segments to compact and the plan for the cleaner.
 fn plan_compaction(image: &Image, log: &Partition, rules: &Rules) -> Option<(usize, CleanPlan)> {
     let (front, map_bytes_max) = (&image.front, rules.map_bytes_max?);
-    // Working out the producers costs more than this.
+    // Check this first, because rebuilding the producer state is more expensive.
     rules.pieces_to_compact(image, log, front.end)?;
-    // Who takes over has what is known of the front, so that is what has to fit the new pieces.
+    // A new leader starts from the log state of the flushed prefix, so the new segments must be
+    // consistent with that state.
     let times = (rules.now_ms, rules.producer_id_expiration_ms);
     let then = front.known.partition(log.id(), (image.log_start, front.end), times);
     let count = rules.pieces_to_compact(image, log, then.last_stable_offset())?;

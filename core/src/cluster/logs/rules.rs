@@ -1,60 +1,68 @@
-//! How large the objects of logs become, and when they are written anew. Sizes are parts of what a
-//! journal grows by between two checkpoints, 64 MiB unless it is set.
+//! Decides the size of remote segments and when to rewrite them.
+//!
+//! Sizes are fractions of the journal growth between two checkpoints, which is 64 MiB by default.
 
 use core::ops::Range;
 
 use super::image::Image;
 use crate::partition::Partition;
 
-/// So many small pieces are made one; fewer where no more fit.
+/// The maximum number of segments that are merged into one.
 const MERGED_PIECES: usize = 16;
-/// A merge makes the largest of its pieces so many times as large, so no byte is copied often.
+/// A merge must produce at least this multiple of its largest input, which bounds how often a byte
+/// is copied.
 const MERGE_GAIN: u64 = 4;
-/// Millionths.
+/// A ratio of 1, in parts per million.
 const ONE: u64 = 1_000_000;
 
-/// What holds for all logs of a member.
+/// The policy for all logs of a broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// A checkpoint is written when the journal has grown by so much.
+    /// The journal growth, in bytes, that triggers a checkpoint.
     pub(crate) checkpoint_bytes: u64,
-    /// Bytes that the keys of a compaction may take; `None` where nothing is compacted.
+    /// The maximum size of a compaction's offset map, in bytes; `None` if compaction is disabled.
     pub(crate) map_bytes_max: Option<usize>,
-    /// No segment is larger, whatever its topic says.
+    /// The cap on the size at which a segment counts as closed, regardless of the topic's
+    /// configuration.
     pub(crate) segment_bytes_max: u64,
-    /// How long idle producers are remembered.
+    /// The time after which idle producers expire.
     pub(crate) producer_id_expiration_ms: i64,
-    /// The wall clock, as of the last input.
+    /// The wall clock time of the last input.
     pub(crate) now_ms: i64,
 }
 
 impl Rules {
-    /// A tail becomes a piece when checkpoints have spent so much on it: about what an object costs.
+    /// Returns the bytes that checkpoints may spend on inlining a tail before it is flushed to a
+    /// segment. This approximates the cost of one object.
     pub(crate) fn piece_bytes_min(&self) -> u64 {
         (self.checkpoint_bytes / 256).max(512)
     }
 
-    /// Bytes of all tails in one checkpoint at most.
+    /// Returns the maximum total size of the tails inlined in one checkpoint.
     pub(crate) const fn carried_bytes_max(&self) -> u64 {
         self.checkpoint_bytes / 4
     }
 
-    /// What is known of a log stands apart from checkpoints when it is more.
+    /// Returns the maximum size of an inline log state. A larger one is stored in a separate
+    /// object.
     pub(crate) fn known_bytes_max(&self) -> u64 {
         (self.checkpoint_bytes / 8_192).max(256)
     }
 
-    /// A piece ends with the batch that makes it so large. It is in memory as a whole now and then.
+    /// Returns the size at which a remote segment is rolled. It is bounded because a whole segment
+    /// is sometimes held in memory.
     pub(crate) fn piece_bytes_max(&self, log: Option<&Partition>) -> u64 {
         let of_topic = log.map_or(u32::MAX, |log| log.config().segment_bytes);
         (self.checkpoint_bytes / 2).min(of_topic.into())
     }
 
-    /// Whether Apache Kafka would have closed a segment of these batches by now, and so compact them.
+    /// Returns whether Apache Kafka would have rolled a segment with these batches by now, making
+    /// them eligible for compaction.
     fn is_closed(&self, log: &Partition, bytes: u64, first_timestamp: i64) -> bool {
         let mut full = self.piece_bytes_max(Some(log)).min(self.segment_bytes_max);
         if log.topic().topic.is_internal() {
-            // A coordinator reads all of its log at each takeover.
+            // Compact internal logs early, because a coordinator reads its whole log at every
+            // takeover.
             full = full.min(self.piece_bytes_min());
         }
         bytes >= full || self.age_ms(first_timestamp) > log.config().segment_ms
@@ -64,7 +72,8 @@ impl Rules {
         if timestamp < 0 { 0 } else { self.now_ms.saturating_sub(timestamp) }
     }
 
-    /// Whether deletion or compaction waits for a tail: both work on pieces.
+    /// Returns whether a tail must be flushed so that deletion or compaction can proceed. Both
+    /// operate only on segments.
     pub(crate) fn is_tail_due(&self, image: &Image, log: Option<&Partition>) -> bool {
         let compacted = log.filter(|log| log.config().compacted).zip(image.tail.first());
         image.has_dead_tail()
@@ -73,7 +82,8 @@ impl Rules {
             })
     }
 
-    /// How many of the first pieces are to be compacted, of those that end at `bound` or before.
+    /// Returns the number of leading segments to compact, considering only those that end at or
+    /// before `bound`.
     pub(crate) fn pieces_to_compact(
         &self,
         image: &Image,
@@ -97,15 +107,15 @@ impl Rules {
         (is_worth && self.is_closed(log, dirty_bytes, since)).then_some(clean.len() + count)
     }
 
-    /// Small pieces that are to become one: each of them costs a request of every reader, and its
-    /// line in every checkpoint.
+    /// Returns a range of small segments to merge. Each segment costs every reader a GET and takes
+    /// an entry in every checkpoint.
     pub(crate) fn pieces_to_merge(&self, image: &Image, log: &Partition) -> Option<Range<usize>> {
         let (pieces, bytes_max) = (&image.front.pieces, self.piece_bytes_max(Some(log)));
         let is_clean = |end| end <= image.front.clean_end;
         pieces.iter().enumerate().find_map(|(from, first)| {
             let (mut to, mut bytes, mut largest) = (from, 0, 0);
             for piece in pieces[from..].iter().take(MERGED_PIECES) {
-                // Retention takes a piece as a whole, as it does a segment.
+                // Retention deletes whole segments, so limit the time span to `segment.ms`.
                 let span_ms = piece.max_timestamp.0.saturating_sub(first.first_timestamp);
                 if bytes + piece.bytes > bytes_max
                     || span_ms > log.config().segment_ms
@@ -115,7 +125,7 @@ impl Rules {
                 }
                 (to, bytes, largest) = (to + 1, bytes + piece.bytes, largest.max(piece.bytes));
             }
-            // Where nothing stands in the way more are to come.
+            // A run that reaches the last segment may still grow, so do not merge it yet.
             (to < pieces.len() && bytes > 0 && largest * MERGE_GAIN <= bytes).then_some(from..to)
         })
     }

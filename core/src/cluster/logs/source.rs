@@ -1,4 +1,4 @@
-//! Reading what a life has written: its newest checkpoint, then the journal behind it.
+//! Reads the state of an incarnation: its newest checkpoint, then the journal objects after it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,18 +14,19 @@ use crate::cluster::{BucketOp, BucketOutcome, Change, Life, Pause};
 use crate::mark;
 use crate::time::Timestamp;
 
-/// Numbers that are read at once.
+/// The maximum number of journal objects that are read concurrently.
 const FLYING_MAX: u64 = 32;
-/// People are told each time that it was begun so often.
+/// A warning is logged after every this many restarts.
 const ROUNDS_TO_WARN: u32 = 16;
 
-/// What is read.
+/// The target of an operation of a journal reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum What {
     Names,
     Checkpoint(u64),
     Number(u64),
-    /// The names once more, after a seal was met: it may be a watcher's on deleted ground.
+    /// A second LIST after a seal is found, to check that no newer checkpoint makes the seal
+    /// invalid.
     Ground,
 }
 
@@ -36,24 +37,24 @@ enum Step {
     Journal,
 }
 
-/// A life that is read.
+/// A reader of one incarnation's checkpoint and journal.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     life: Life,
-    /// Nobody needs numbers from here on.
+    /// The first object number that is not needed.
     until: u64,
     step: Step,
-    /// The number whose turn it is, and the first that was not asked for.
+    /// The number of the object to apply next, and (next field) of the first one not yet requested.
     next: u64,
     asked: u64,
-    /// Numbers that came before their turn; `None` is one that is not there.
+    /// Objects that arrived out of order; `None` for an object that does not exist.
     early: BTreeMap<u64, Option<Bytes>>,
     images: Logs,
-    /// Of each log that is wanted.
+    /// The changes to each requested log.
     changes: BTreeMap<Led, Vec<Change>>,
     again_at: Timestamp,
     pause: Pause,
-    /// How often it was begun: answers to older questions are of no use.
+    /// The number of restarts. Results from earlier rounds are ignored.
     round: u32,
 }
 
@@ -78,24 +79,25 @@ impl Source {
         self.round
     }
 
-    /// A log is needed, of which nothing is said from `end` on.
+    /// Requests a log whose changes are all in journal objects below `end`.
     pub(crate) fn want(&mut self, of: Led, end: u64) {
         self.changes.insert(of, Vec::new());
         self.until = self.until.max(end);
     }
 
-    /// Whether all of it was read.
+    /// Returns whether all needed objects have been read.
     pub(crate) fn is_read(&self) -> bool {
         self.step == Step::Journal && self.next >= self.until
     }
 
-    /// Begins from the front: what was to be read is gone, so there is a newer checkpoint.
+    /// Restarts from the LIST. An object has been deleted, which means that there is a newer
+    /// checkpoint.
     pub(crate) fn begin_again(&mut self, now: Timestamp) {
         mark!(SourceReadAgain);
         let (again_at, round) = (self.pause.next(now), self.round + 1);
         if round.is_multiple_of(ROUNDS_TO_WARN) {
-            let folder = keys::life(self.life);
-            tracing::warn!(%folder, "partitions are not led: an object that they need is missing");
+            let prefix = keys::life(self.life);
+            tracing::warn!(%prefix, "partition takeover is stalled: a required object is missing from the bucket");
         }
         let changes = self.changes.keys().map(|of| (*of, Vec::new())).collect();
         let Self { life, until, pause, .. } = *self;
@@ -106,7 +108,7 @@ impl Source {
         matches!(self.step, Step::Ask(_)).then_some(self.again_at)
     }
 
-    /// The next operation.
+    /// Returns the next operation.
     pub(crate) fn op(&mut self, now: Timestamp) -> Option<(What, BucketOp)> {
         let what = match self.step {
             Step::Ask(what) if self.again_at <= now => {
@@ -127,7 +129,7 @@ impl Source {
         Some((what, op))
     }
 
-    /// Takes the end of an operation.
+    /// Handles the outcome of an operation.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
@@ -139,7 +141,7 @@ impl Source {
                 let checkpoint = Found::read(self.life, &names).checkpoint;
                 self.step = checkpoint.map_or(Step::Journal, |it| Step::Ask(What::Checkpoint(it)));
             }
-            // What is behind a seal was on its way, and never committed.
+            // Objects after a seal were in flight and were never committed.
             (What::Ground, BucketOutcome::Keys(names))
                 if !Found::read(self.life, &names).has_passed(self.next) =>
             {
@@ -179,12 +181,12 @@ impl Source {
         Ok(())
     }
 
-    /// What its checkpoint says of a log.
+    /// Returns the image of a log in the checkpoint.
     pub(crate) fn image(&self, of: Led) -> Option<&Image> {
         self.images.get(&of)
     }
 
-    /// What its journal says of a log behind that.
+    /// Returns the changes to a log in the journal after the checkpoint.
     pub(crate) fn changes(&self, of: Led) -> &[Change] {
         self.changes.get(&of).map_or(&[], Vec::as_slice)
     }
@@ -212,7 +214,8 @@ mod tests {
         join(&pack(Stamp { kind, writer: LIFE, nonce: 1 }, changes::encode(&change)))
     }
 
-    /// Reads a journal, which gets a checkpoint after it was listed; the numbers that count.
+    /// Reads a journal, writing `checkpoint` after the first LIST. Returns the numbers of the
+    /// objects that were applied.
     fn read(journal: &[Kind], checkpoint: Option<u64>) -> Vec<i64> {
         let (mut bucket, mut source) = (Bucket::default(), Source::new(LIFE));
         for (number, kind) in (0..).zip(journal) {
@@ -221,7 +224,7 @@ mod tests {
         source.want(LOG, journal.len() as u64);
         while !source.is_read() {
             let asked: Vec<_> = core::iter::from_fn(|| source.op(Timestamp(1 << 40))).collect();
-            // The last answer comes first.
+            // Deliver the results in reverse order.
             for (what, op) in asked.into_iter().rev() {
                 source.answered(Timestamp(0), what, bucket.perform(op)).unwrap();
             }
@@ -236,14 +239,18 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_is_read_in_order_and_ends_at_its_seal() {
+    fn journal_is_read_in_order_up_to_its_seal() {
         assert!(read(&[Journal; 70], None).into_iter().eq(0..70));
         assert_eq!(read(&[Journal, Journal, Seal], None), [0, 1]);
-        assert_eq!(read(&[Journal, Seal, Journal], None), [0], "what is behind was on its way");
+        assert_eq!(
+            read(&[Journal, Seal, Journal], None),
+            [0],
+            "objects after the seal are not committed"
+        );
     }
 
     #[test]
-    fn a_seal_on_deleted_ground_does_not_end_a_journal() {
+    fn seal_below_a_newer_checkpoint_does_not_end_the_journal() {
         assert_eq!(read(&[Journal, Seal, Journal, Journal], Some(2)), [2, 3]);
     }
 }

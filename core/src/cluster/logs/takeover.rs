@@ -1,8 +1,9 @@
-//! Beginning to lead: reads the ends of logs out of the journals of who led them before. What is in
-//! pieces stays there, however much it is.
+//! Takeover: a new leader reads the tails of logs from the journals of the previous leaders. Remote
+//! segments are not read or copied.
 //!
-//! Partitions that were given together are one takeover. It shares nothing with an earlier one: a
-//! checkpoint that was read before they were given up may name objects that are gone by now.
+//! Partitions that are assigned together form one takeover. Takeovers share no state, because a
+//! checkpoint that was read before the partitions were given up may reference objects that have
+//! since been deleted.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,33 +17,34 @@ use crate::cluster::{BucketOp, BucketOutcome, Life};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
-/// Logs that are asked about at once.
+/// The maximum number of log state objects that are read concurrently.
 const FLYING_MAX: usize = 32;
 
-/// What an operation is for.
+/// The purpose of an operation of a takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// Of a round of reading a life.
+    /// A read from an incarnation's journal, in the given round.
     Source(Life, u32, What),
-    /// What is known of a log's pieces.
+    /// A read of a log's state object.
     Known(Led),
 }
 
-/// Partitions on their way here.
+/// A set of partitions that this broker is taking over.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Takeover {
-    /// Those that wait for the journals.
+    /// Logs that are waiting for the journals to be read.
     wanted: BTreeMap<Led, Vec<Stretch>>,
     sources: BTreeMap<Life, Source>,
-    /// Those whose journals were read.
+    /// Logs whose journals have been read.
     read: BTreeMap<Led, (Vec<Stretch>, Image)>,
-    /// Those of which what is known is on its way.
+    /// Logs whose state object is being read.
     asked: BTreeMap<Led, (Vec<Stretch>, Image)>,
     whole: Vec<(Led, Image)>,
 }
 
 impl Takeover {
-    /// These are to be led; each has its log in these journals, oldest first.
+    /// Creates a takeover of the given logs, each with the journal spans that hold it, oldest
+    /// first.
     pub(crate) fn new(wanted: BTreeMap<Led, Vec<Stretch>>) -> Self {
         let mut sources = BTreeMap::new();
         for ((id, _), before) in &wanted {
@@ -61,19 +63,20 @@ impl Takeover {
             && self.whole.is_empty()
     }
 
-    /// Goes on with those alone that are still to be led here.
+    /// Keeps only the logs that this broker is still to lead.
     pub(crate) fn retain(&mut self, keeps: impl Fn(Led) -> bool) {
         self.wanted.retain(|of, _| keeps(*of));
         self.read.retain(|of, _| keeps(*of));
         self.asked.retain(|of, _| keeps(*of));
         self.whole.retain(|(of, _)| keeps(*of));
-        // A life that nobody needs is swept away, and would never be read to its end.
+        // An incarnation that is no longer needed gets garbage collected, so reading it might never
+        // finish.
         let later = self.read.values().chain(self.asked.values()).map(|(before, _)| before);
         let needed = self.wanted.values().chain(later).flatten();
         self.sources.retain(|life, _| needed.clone().any(|stretch| stretch.life == *life));
     }
 
-    /// The next operation.
+    /// Returns the next operation.
     pub(crate) fn op(&mut self, now: Timestamp) -> Option<(Part, BucketOp)> {
         for (life, source) in &mut self.sources {
             if let Some((what, op)) = source.op(now) {
@@ -101,7 +104,7 @@ impl Takeover {
         self.sources.values().filter_map(Source::next_timeout).min()
     }
 
-    /// Takes the end of an operation.
+    /// Handles the outcome of an operation.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
@@ -117,7 +120,8 @@ impl Takeover {
         };
         let Some((before, mut image)) = self.asked.remove(&of) else { return Ok(()) };
         if let BucketOutcome::Bytes(bytes) = outcome {
-            // In format 1 it stands bare behind a piece, and would go with that.
+            // In format 1 the log state is appended to a segment without an envelope. Drop the
+            // reference, because it would be deleted with that segment.
             let is_bare = image.front.apart.take_if(|apart| apart.position > 0).is_some();
             let content = if is_bare { bytes } else { object::unpack(&bytes)?.1 };
             image.front.known = Known::decode(&content)?;
@@ -129,13 +133,13 @@ impl Takeover {
         Ok(())
     }
 
-    /// Takes out the logs of which all is known.
+    /// Removes and returns the logs that are complete.
     pub(crate) fn take(&mut self) -> Vec<(Led, Image)> {
         core::mem::take(&mut self.whole)
     }
 }
 
-/// The newest checkpoint that has the log, and all changes since.
+/// Builds a log's image from the newest checkpoint that contains it and all later changes.
 fn assemble(id: PartitionId, before: &[Stretch], sources: &BTreeMap<Life, Source>) -> Image {
     let found = before.iter().enumerate().rev().find_map(|(at, stretch)| {
         let image = sources.get(&stretch.life)?.image((id, stretch.epoch))?;

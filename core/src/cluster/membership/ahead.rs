@@ -1,5 +1,5 @@
-//! Reading the metadata from their beginning, as a start waits for it: the volumes, then the objects
-//! behind them, many at a time.
+//! Reads the metadata chain at startup: first the bundles, then the objects after them. Reads are
+//! concurrent because startup waits for them.
 
 use alloc::collections::BTreeMap;
 
@@ -11,32 +11,32 @@ use crate::cluster::metadata::writer::Object;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
 use crate::time::Timestamp;
 
-/// Objects that are read at once.
+/// The maximum number of objects that are read ahead.
 const FLYING_MAX: u64 = 16;
 
-/// What is read.
+/// The kind of object that is being prefetched.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Reading {
     #[default]
     Volumes,
     Objects,
-    /// The end was seen: from there on they are read one by one.
+    /// The end of the chain was reached. Later objects are read one at a time.
     Over,
 }
 
-/// How far a start has come.
+/// The progress of reading the metadata at startup.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ahead {
     pub(super) reading: Reading,
-    /// The number whose turn it is, and the first that was not asked for.
+    /// The number of the object to apply next, and (next field) of the first one not yet requested.
     next: u64,
     asked: u64,
-    /// What came before its turn; `None` is not there.
+    /// Objects that arrived out of order; `None` for an object that does not exist.
     early: BTreeMap<u64, Option<Bytes>>,
 }
 
 impl Membership {
-    /// Asks for what comes next: the more there was, the more at once.
+    /// Requests the next objects. The window grows with the number of objects already read.
     pub(super) fn read_ahead(&mut self) {
         let ahead = &mut self.ahead;
         let name = if ahead.reading == Reading::Volumes { keys::volume } else { keys::metadata };
@@ -51,7 +51,7 @@ impl Membership {
         while let Some(bytes) = self.ahead.early.remove(&self.ahead.next) {
             self.ahead.next += 1;
             match (self.ahead.reading, bytes) {
-                // One that is damaged is as good as none: the chain has it all.
+                // Treat a corrupt bundle as missing, since the chain has the same entries.
                 (Reading::Volumes, bytes) => match bytes.and_then(|it| volume::decode(&it).ok()) {
                     Some(objects) => {
                         for (writer, entries) in objects {

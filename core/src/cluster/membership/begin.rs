@@ -1,5 +1,5 @@
-//! From a process to a member: tries the bucket, reads the metadata, ends the life before, joins.
-//! And back.
+//! Joining and leaving the cluster. To join, a broker probes the bucket, reads the metadata, seals
+//! its previous incarnation and writes a `Join` entry.
 
 use alloc::vec::Vec;
 
@@ -15,25 +15,25 @@ use crate::cluster::{Life, Told, keys};
 use crate::mark;
 use crate::time::Timestamp;
 
-/// Where a member is in its life.
+/// The membership phase of a broker.
 #[derive(Clone, Debug)]
 pub(super) enum Phase {
-    /// Whether the bucket creates a name once is being tried: with this nonce, and whether it was
-    /// created already.
+    /// Probing whether the bucket enforces conditional PUTs. `nonce` identifies the probe object,
+    /// and `is_created` is set once the first PUT has succeeded.
     Trying { nonce: Option<u128>, is_created: bool },
     /// The bucket cannot be used.
     Refused,
-    /// The metadata are being read.
+    /// Reading the metadata.
     Reading,
-    /// There were none, and the first of them are being written.
+    /// The bucket has no metadata, so the first object is being written.
     Founding,
-    /// The life before is being ended.
+    /// Sealing the previous incarnation.
     Ending(Life, Watch),
-    /// The metadata are asked to say that this is a member.
+    /// Writing the `Join` entry.
     Joining,
-    /// It is one.
+    /// The broker has joined the cluster.
     Member,
-    /// It hands over everything, and then ends its journal.
+    /// Draining the journal and then sealing it.
     Leaving(Option<Creation>),
 }
 
@@ -50,7 +50,7 @@ impl Phase {
 }
 
 impl Membership {
-    /// Does what the phase allows now.
+    /// Performs the next step of the current phase, if it is due.
     pub(super) fn advance(&mut self, now: Timestamp) {
         match &mut self.phase {
             Phase::Trying { nonce: None, .. } if self.again_at <= now => self.try_bucket(),
@@ -61,7 +61,7 @@ impl Membership {
                 self.phase = Phase::Founding;
             }
             Phase::Founding if self.state.next() > 0 => {
-                // Whoever was faster has founded it.
+                // The cluster now exists, whichever broker wrote the first object.
                 self.metadata.keep(|_| false);
                 self.phase = Phase::Reading;
             }
@@ -78,7 +78,8 @@ impl Membership {
         }
     }
 
-    /// Two creations of one name: the second has to be refused.
+    /// Starts the probe: two conditional PUTs of the same key, of which the second must be
+    /// rejected.
     fn try_bucket(&mut self) {
         let nonce = self.nonce();
         self.phase = Phase::Trying { nonce: Some(nonce), is_created: false };
@@ -105,8 +106,8 @@ impl Membership {
             (true, Ok(BucketOutcome::Done)) => {
                 self.phase = Phase::Refused;
                 self.emit(Purpose::Nothing, BucketOp::Delete { key });
-                let reason = "the bucket creates an object that exists already: two members could \
-                              both believe that they lead, so it cannot be used";
+                let reason = "the bucket cannot be used: a conditional PUT overwrote an existing \
+                              object, so two brokers could both lead a partition";
                 self.said.push_back(Said::Fault(reason.into()));
             }
             _ => {
@@ -116,7 +117,8 @@ impl Membership {
         }
     }
 
-    /// Joins, or ends the life before first: at once when its process is known to be gone.
+    /// Joins, or first seals the previous incarnation. The seal is immediate if that process is
+    /// known to be dead.
     fn seek_place(&mut self) {
         let own = &self.config.member;
         let Some(before) = self.state.members().get(&own.id) else {
@@ -124,7 +126,7 @@ impl Membership {
             self.phase = Phase::Joining;
             return;
         };
-        // Two processes cannot listen on one address.
+        // Two processes cannot listen on the same address.
         let is_over = !self.is_replaced && before.member == *own;
         let life = before.life;
         let watch = if is_over {
@@ -133,14 +135,14 @@ impl Membership {
             tracing::warn!(
                 node_id = own.id,
                 address = %alloc::format!("{}:{}", before.member.host, before.member.port),
-                "node.id is another member's: waiting until that one is silent"
+                "node.id is in use by another broker; waiting for its lease to expire"
             );
             Watch::new(life, self.config.lease_ms)
         };
         self.phase = Phase::Ending(life, watch);
     }
 
-    /// The life before was sealed.
+    /// Records the seal of the previous incarnation and joins.
     pub(super) fn predecessor_ended(&mut self, end: u64) {
         let Phase::Ending(life, _) = self.phase else { return };
         self.metadata.wish(Entry::End { life, end });
@@ -148,7 +150,8 @@ impl Membership {
         self.phase = Phase::Joining;
     }
 
-    /// The metadata have taken the wish to join: a new life, unless another process was faster.
+    /// Starts a new incarnation once the `Join` entry is written, unless another process joined
+    /// first.
     fn joined(&mut self, now: Timestamp) {
         let joined = self.state.members().get(&self.config.member.id);
         let Some(life) = joined.map(|joined| joined.life).filter(|life| Some(*life) == self.asked)
@@ -163,13 +166,17 @@ impl Membership {
         self.members_changed(now);
     }
 
-    /// Nothing of this life counts any more, or ever will.
+    /// Ends the incarnation after its journal was sealed. Its uncommitted turns will never be
+    /// committed.
     pub(super) fn fall(&mut self) {
         let Some(mut journal) = self.journal.take() else { return };
         mark!(MemberSealed);
         let life = journal.life();
         if !self.phase.is_leaving() {
-            tracing::warn!("this member was silent for too long, and others lead in its place");
+            tracing::warn!(
+                "this broker's lease expired and it was sealed; other brokers take over its \
+                 partitions"
+            );
         }
         self.said.retain(|said| !matches!(said, Said::News(Told::Lead(..) | Told::InLine(_))));
         self.said.push_front(Said::News(Told::Fell));
@@ -181,7 +188,7 @@ impl Membership {
         let lost: Vec<_> = lost.collect();
         self.confirmed(lost);
         if let Some(end) = journal.sealed_at().filter(|_| self.state.lives(life)) {
-            // Who has sealed it may not live to say so.
+            // The broker that wrote the seal may crash before recording it in the metadata.
             self.metadata.wish(Entry::End { life, end });
         }
         self.logs.clear();
@@ -192,7 +199,7 @@ impl Membership {
         self.rewriting = Default::default();
         self.handover = Default::default();
         if self.phase.is_leaving() {
-            // Its own seal is not tried again: the life is over either way.
+            // Do not retry the broker's own seal: the incarnation has ended either way.
             self.phase = Phase::Leaving(None);
         } else {
             self.is_replaced = self.state.members().contains_key(&self.config.member.id)
@@ -201,7 +208,8 @@ impl Membership {
         }
     }
 
-    /// All that was said is committed, then the journal ends, then the metadata say so.
+    /// Advances a graceful leave: waits until all turns are committed, then seals the journal. The
+    /// seal is recorded in the metadata afterwards.
     fn go_on_leaving(&mut self, now: Timestamp) {
         let nonce = self.nonce();
         let Some(journal) = &mut self.journal else { return };
@@ -227,13 +235,13 @@ impl Membership {
         }
     }
 
-    /// The answer to the seal of the own journal.
+    /// Handles the result of sealing this broker's own journal.
     pub(super) fn sealed(&mut self, now: Timestamp, result: BucketResult) {
         let Phase::Leaving(Some(seal)) = &mut self.phase else { return };
         match seal.answered(now, result) {
             Next::Op(op) => self.emit(Purpose::Seal, op),
             Next::Later(at) => self.again_at = at,
-            // `fall` asks the metadata to say that it has ended.
+            // Ending the incarnation also writes its `End` entry to the metadata.
             Next::Own | Next::Others(_) => self.fall(),
         }
     }

@@ -1,4 +1,4 @@
-//! What a member has to know to join, out of the broker's settings.
+//! The membership configuration, derived from the broker configuration.
 
 use alloc::vec::Vec;
 
@@ -8,23 +8,23 @@ use crate::cluster::Contact;
 use crate::cluster::logs::rules::Rules;
 use crate::config::BrokerConfig;
 
-/// A member's settings.
+/// The configuration of the membership state machine.
 #[derive(Clone, Debug)]
 pub(crate) struct MembershipConfig {
-    /// Itself.
+    /// This broker's id and endpoints.
     pub(super) member: Contact,
-    /// Whoever writes nothing for so long may be sealed.
+    /// The lease duration. A broker that writes nothing for this long may be sealed.
     pub(super) lease_ms: u64,
-    /// Least time between two objects of its journal.
+    /// The minimum interval between two journal objects.
     pub(super) linger_ms: u64,
-    /// How often is looked for news of the metadata that nobody has told of.
+    /// The interval of polling for metadata objects that no ping has announced.
     pub(super) poll_ms: u64,
-    /// How often its logs are looked at for what is to be compacted or deleted.
+    /// The interval of checking the logs for data to compact or delete.
     pub(super) upkeep_ms: u64,
     pub(super) rules: Rules,
-    /// 128 bits that differ in each life.
+    /// 128 random bits that differ between runs of the broker.
     pub(super) entropy: u128,
-    /// The records that a new cluster begins with.
+    /// The initial metadata records of a new cluster.
     pub(super) founding: Vec<Bytes>,
 }
 

@@ -1,9 +1,11 @@
-//! Members [greet](crate::cluster::greeting) each other: all of them after a change of the metadata, and
-//! those that they watch now and then. Nothing that is promised rests on it.
+//! Brokers [ping](crate::cluster::greeting) all other brokers after a metadata change, and
+//! periodically ping those that they monitor. No safety guarantee depends on pings. They serve two
+//! purposes:
 //!
-//! * A client that has changed something finds it changed at every member.
-//! * A member that reaches the bucket and no other member, or that none reaches, steps aside: no
-//!   transaction can go on between its partitions and theirs.
+//! * A client that has changed the metadata sees the change on every broker.
+//! * A broker that reaches the bucket but cannot reach any other broker, or cannot be reached by
+//!   any, marks itself as isolated and gives up its partitions. No transaction could span its
+//!   partitions and theirs.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -12,35 +14,38 @@ use crate::cluster::metadata::entry::Entry;
 use crate::cluster::{Life, NodeId};
 use crate::time::Timestamp;
 
-/// How long a member may take to read what it is told of, at most, in ms.
+/// The maximum time that a broker may take to read announced metadata before it responds to a ping,
+/// in ms.
 const READING_MS_MAX: u64 = 1_000;
 
-/// Another member.
+/// The ping state of another broker.
 #[derive(Clone, Debug, Default)]
 struct Other {
     node: NodeId,
-    /// The greeting under way: its number, and the end of the metadata that it tells.
+    /// The ping in flight: its id and the metadata end that it announces.
     asked: Option<(u64, u64)>,
-    /// Where the metadata end that it was told of.
+    /// The metadata end announced by the last completed ping.
     has_read: u64,
-    /// Nobody waits for it.
+    /// Whether the broker is unresponsive, so that propagation does not wait for it.
     is_silent: bool,
-    /// When the last greeting began or ended.
+    /// The time at which the last ping started or completed.
     last_at: Timestamp,
 }
 
-/// Greetings, both ways.
+/// The state of outgoing and incoming pings.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Greetings {
     others: BTreeMap<Life, Other>,
-    /// Ends of the metadata behind own changes, and until when others are waited for to have them.
+    /// The metadata end after each of this broker's changes, with the deadline for the other
+    /// brokers to read it.
     unspread: VecDeque<(u64, Timestamp)>,
-    /// Greetings of others: the request's number, what is to be read before the answer, and until when.
+    /// Incoming pings that await a response: the request id, the metadata end to reach first, and
+    /// the deadline.
     unanswered: VecDeque<(u64, u64, Timestamp)>,
-    /// When somebody answered last, and when somebody greeted.
+    /// The time of the last ping response, and (next field) of the last incoming ping.
     reached_at: Timestamp,
     greeted_at: Timestamp,
-    /// When the others are looked at next.
+    /// The time of the next check for pings to send.
     next_at: Option<Timestamp>,
 }
 
@@ -57,7 +62,7 @@ impl Membership {
         (self.config.lease_ms / 8).min(READING_MS_MAX)
     }
 
-    /// Others are there, or not any more.
+    /// Updates the set of peers after a membership change.
     pub(super) fn meet(&mut self, now: Timestamp) {
         let (greetings, own) = (&mut self.greetings, self.config.member.id);
         let mut known = core::mem::take(&mut greetings.others);
@@ -71,21 +76,22 @@ impl Membership {
         greetings.next_at = Some(now);
     }
 
-    /// This member has written what concerns the others.
+    /// Starts announcing a metadata change made by this broker.
     pub(super) fn spread(&mut self, now: Timestamp) {
         let until = now.after_ms(self.reading_ms() * 3 / 2);
         self.greetings.unspread.push_back((self.state.next(), until));
         self.greetings.next_at = Some(now);
     }
 
-    /// Whether all who can be told have the metadata below a number.
+    /// Returns whether all responsive brokers have read this broker's metadata changes below `end`.
     pub(crate) fn has_spread(&self, end: u64) -> bool {
         self.greetings.unspread.front().is_none_or(|(first, _)| *first > end)
     }
 
-    /// Greets and answers as is due. A new partition is not there for clients while it is imported.
+    /// Sends the pings and ping responses that are due. Both wait for logs that are being loaded,
+    /// because clients cannot use a new partition until then.
     pub(super) fn greet(&mut self, now: Timestamp, is_importing: bool) {
-        // The node hears first what was read.
+        // Let the broker apply the metadata that was read first.
         if !self.said.is_empty() {
             return;
         }
@@ -126,7 +132,7 @@ impl Membership {
         greetings.next_at = (!greetings.others.is_empty()).then(|| now.after_ms(lease_ms / 12));
     }
 
-    /// A greeting of this member has ended.
+    /// Handles the completion of a ping that this broker sent.
     pub(crate) fn greeting_ended(&mut self, now: Timestamp, number: u64, is_answered: bool) {
         let greetings = &mut self.greetings;
         for other in greetings.others.values_mut() {
@@ -140,7 +146,7 @@ impl Membership {
         greetings.next_at = Some(now);
     }
 
-    /// Another member says that the metadata end here.
+    /// Handles a ping from another broker that announces the metadata end `end`.
     pub(crate) fn greeted(&mut self, now: Timestamp, id: u64, end: u64) {
         self.greetings.greeted_at = now;
         self.greetings.unanswered.push_back((id, end, now.after_ms(self.reading_ms())));
@@ -156,7 +162,7 @@ impl Membership {
         }
         let since = self.greetings.reached_at.min(self.greetings.greeted_at);
         let is_alone = now.ms_since(since) > lease_ms / 2;
-        // The dead do not answer either, and nothing is to be handed to them.
+        // Crashed brokers do not respond either, and must not be handed partitions.
         let others_live = || {
             self.greetings.others.iter().any(|(life, other)| {
                 let alive_at = self.watches.get(life).map(super::Watch::alive_at);
@@ -167,10 +173,11 @@ impl Membership {
         match (self.state.takes_partitions(own), is_alone) {
             (true, true) if others_live() => {
                 tracing::warn!(
-                    "no other member is reached, or none reaches this one: it leads nothing meanwhile"
+                    "this broker cannot reach any other broker or cannot be reached; \
+                         handing over its partitions"
                 );
             }
-            (false, false) => tracing::info!("other members are reached again"),
+            (false, false) => tracing::info!("connectivity to other brokers restored"),
             _ => return,
         }
         self.metadata.wish_as(self.writer(), Entry::Aside { is_so: is_alone });

@@ -1,7 +1,8 @@
-//! Partitions that this life gives to others on purpose, and the load by which it chooses them.
+//! Voluntary handover of partitions to other brokers, and the load measurements used to choose
+//! them.
 //!
-//! It takes no more changes of them, waits until all that it took is committed, and then has the
-//! metadata say where in its journal they end.
+//! The leader stops accepting changes to the partitions, waits until the accepted changes are
+//! committed, and then records in the metadata where they end in its journal.
 
 use alloc::collections::BTreeMap;
 
@@ -12,24 +13,24 @@ use crate::cluster::{NodeId, Told};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
-/// What a batch weighs besides its bytes: small ones are work, too.
+/// The fixed load, in bytes, added for each batch, because small batches also cost work.
 const BATCH_WEIGHT_BYTES: u64 = 512;
-/// Load is weighed each so many leases.
+/// The load is evaluated once every this many leases.
 const WEIGHING_LEASES: u64 = 5;
 
-/// What one life hands over.
+/// The handover state of an incarnation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
-    /// Partitions that take no more changes, and whom they are for.
+    /// The partitions that no longer accept changes, and their new leaders.
     to: BTreeMap<PartitionId, NodeId>,
-    /// All that was said of them lies below this number of the journal.
+    /// All changes to those partitions are in journal objects below this number.
     end: u64,
-    /// Those of which the metadata are asked to say so.
+    /// The partitions whose `Move` entry has been submitted to the metadata chain.
     asked: BTreeMap<PartitionId, NodeId>,
-    /// When to look whether something is better led by others, to the last partition.
+    /// The time of the next exact rebalance, which tolerates no imbalance in partition counts.
     balance_at: Option<Timestamp>,
     weigh_at: Timestamp,
-    /// Bytes that were written to each partition, and since when.
+    /// The bytes written to each partition, and the start of the measurement.
     written: BTreeMap<PartitionId, (u64, Timestamp)>,
 }
 
@@ -42,7 +43,7 @@ impl Handover {
         self.balance_at = Some(self.balance_at.map_or(at, |planned| planned.min(at)));
     }
 
-    /// The metadata have said who leads a partition: this member from now on, or another.
+    /// Records that the metadata assigned a partition to this broker (`is_own`) or to another one.
     pub(super) fn moved(&mut self, now: Timestamp, id: PartitionId, is_own: bool) {
         self.asked.remove(&id);
         self.written.remove(&id);
@@ -57,8 +58,8 @@ impl Handover {
 }
 
 impl Membership {
-    /// The node cannot write a partition to its disk any more: another member may, or this one from
-    /// the front.
+    /// Hands over a partition that the broker can no longer write to its disk. If there is no other
+    /// broker, this one reloads it at a new epoch.
     pub(super) fn resigned(&mut self, id: PartitionId, epoch: i32) {
         let own = self.config.member.id;
         let other = self.state.members().keys().find(|node| **node != own);
@@ -73,7 +74,8 @@ impl Membership {
         self.handover.end = journal.end();
     }
 
-    /// When to look for what is to be handed over; not while partitions come or go.
+    /// Returns the time of the next rebalance, or `None` while partitions are moving to or from
+    /// this broker.
     pub(super) fn balance_at(&self) -> Option<Timestamp> {
         let Handover { to, balance_at, weigh_at, .. } = &self.handover;
         let is_still = to.is_empty() && self.takeovers.is_empty() && self.metadata.is_idle();
@@ -81,7 +83,7 @@ impl Membership {
             .then(|| balance_at.map_or(*weigh_at, |at| at.min(*weigh_at)))
     }
 
-    /// Does what is due.
+    /// Runs a rebalance if one is due, and submits the handovers whose changes are committed.
     pub(super) fn hand_over_due(&mut self, now: Timestamp) {
         if self.balance_at().is_some_and(|at| at <= now) {
             self.balance(now);
@@ -93,7 +95,7 @@ impl Membership {
             let lost = Told::Lose(to.keys().copied().collect());
             let entry = Entry::Move { to: to.into_iter().collect(), end: handover.end };
             self.metadata.wish_as(journal.life(), entry);
-            // From the moment that it is written others may answer.
+            // The new leaders may serve the partitions as soon as the entry is written.
             self.tell_node(lost);
         }
     }
@@ -101,7 +103,7 @@ impl Membership {
     fn balance(&mut self, now: Timestamp) {
         let (own, lease_ms, life) = (self.config.member.id, self.config.lease_ms, self.writer());
         let handover = &mut self.handover;
-        // Those that are left were deleted on their way.
+        // Any remaining partitions were deleted during their handover.
         handover.asked.clear();
         handover.written.retain(|id, _| self.state.partitions().contains_key(id));
         let rate = |(id, (bytes, since)): (&PartitionId, &(u64, Timestamp))| {
@@ -112,13 +114,13 @@ impl Membership {
             rates: handover.written.iter().filter_map(rate).collect(),
             load_min: self.config.rules.checkpoint_bytes / 64,
         };
-        // The others hear of it first, and then all of them reckon with the same numbers.
+        // Publish the load first, so that all brokers compute with the same values.
         if let Some(change) = balance::load_to_tell(&self.state, own, &weights) {
             return self.metadata.wish_as(life, Entry::Load { node: own, change });
         }
         if handover.weigh_at <= now {
             handover.weigh_at = now.after_ms(WEIGHING_LEASES * lease_ms);
-            // What was before counts half from here on.
+            // Halve the weight of past writes.
             for (bytes, since) in handover.written.values_mut() {
                 (*bytes, *since) = (*bytes / 2, Timestamp(since.0.midpoint(now.0)));
             }
@@ -128,7 +130,7 @@ impl Membership {
         if moves.is_empty() {
             return;
         }
-        tracing::info!(partitions = moves.len(), "partitions are handed to other members");
+        tracing::info!(partitions = moves.len(), "handing over partitions to other brokers");
         handover.balance_by(now.after_ms(lease_ms));
         for (node, change) in balance::shifted(&self.state, own, &weights, &moves) {
             self.metadata.wish_as(life, Entry::Load { node, change });

@@ -1,4 +1,5 @@
-//! Partitions that the metadata give to this life: from the news to a log that its node serves.
+//! Takes over the partitions that the metadata assigns to this incarnation and passes their logs to
+//! the broker.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -11,7 +12,8 @@ use crate::time::Timestamp;
 use crate::types::PartitionId;
 
 impl Membership {
-    /// A partition that is led here and should not be goes on at once.
+    /// Schedules an immediate rebalance if this broker leads a partition whose preferred leader is
+    /// another broker.
     pub(super) fn look_for_home(&mut self, now: Timestamp, id: PartitionId) {
         let own = self.config.member.id;
         let placed = self.state.partitions().get(&id).filter(|it| it.leader == Some(own));
@@ -20,7 +22,7 @@ impl Membership {
         }
     }
 
-    /// Begins with what this life is to lead.
+    /// Starts taking over the partitions in `leaders` that are assigned to this incarnation.
     pub(super) fn place(&mut self, now: Timestamp, leaders: Vec<(PartitionId, Leader)>) {
         let mut wanted = BTreeMap::new();
         for (id, Leader { node, epoch }) in leaders {
@@ -38,14 +40,14 @@ impl Membership {
             }
         }
         if !wanted.is_empty() {
-            tracing::info!(partitions = wanted.len(), "partitions are taken over");
+            tracing::info!(partitions = wanted.len(), "taking over partitions");
             self.upkeep.is_rootless = true;
             let number = self.next_number();
             self.takeovers.insert(number, Takeover::new(wanted));
         }
     }
 
-    /// Goes on with the logs that are on their way here.
+    /// Advances the takeovers in progress.
     pub(super) fn take_over(&mut self, now: Timestamp) {
         let mut taken = Vec::new();
         self.takeovers.retain(|number, takeover| {
@@ -56,13 +58,13 @@ impl Membership {
             !takeover.is_over()
         });
         for (of, image) in taken {
-            // By then what its last leader had on the way has arrived.
+            // By then, any PUTs that the previous leader had in flight have completed.
             self.upkeep.unlisted.push_back((now.after_ms(2 * self.config.lease_ms), of));
             self.begin_to_lead(of, image);
         }
     }
 
-    /// A log is there: from now on this life says what becomes of it.
+    /// Starts leading a log whose image is complete.
     fn begin_to_lead(&mut self, (id, epoch): Led, image: Image) {
         let Image { log_start, front, tail, .. } = &image;
         let earlier = (front.end > 0).then(|| Earlier {
@@ -73,7 +75,7 @@ impl Membership {
         });
         let lead = Lead { partition: id, epoch, log_start: *log_start, batches: tail.clone() };
         self.logs.insert((id, epoch), image);
-        // What is being handed on already is not served first.
+        // Do not open a partition that is already being handed over.
         if self.leads((id, epoch)) {
             self.tell_node(Told::Lead(lead, earlier));
         }

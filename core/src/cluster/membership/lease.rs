@@ -1,18 +1,21 @@
-//! What a member may believe of itself: whether it still leads, and how far the bucket is behind.
+//! The broker's lease, and the lag of the bucket behind the broker.
 //!
-//! Nobody seals a life before a lease has passed since its newest committed object was begun.
+//! No broker seals an incarnation until a lease has passed since the PUT of its newest committed
+//! object started.
 
 use super::Membership;
 use crate::cluster::Lag;
 use crate::cluster::chain::journal::Journal;
 use crate::time::{Now, Timestamp};
 
-/// What may wait for the bucket in any case.
+/// The lower bound of the limit on uncommitted bytes.
 const WAITING_BYTES_MIN: u64 = 2 << 20;
 
 impl Membership {
-    /// The monotonic clock stands still while a machine is suspended, and the wall clock does not. After
-    /// such a jump only a new object proves anything.
+    /// Records the current time and detects clock jumps.
+    ///
+    /// The monotonic clock stops while the machine is suspended, but the wall clock does not. After
+    /// such a jump, only a new journal object renews the lease.
     pub(crate) fn look_at_clocks(&mut self, now: Now) {
         let before = core::mem::replace(&mut self.now, now);
         self.config.rules.now_ms = now.wall_ms;
@@ -24,38 +27,40 @@ impl Membership {
         }
     }
 
-    /// Whether an answer that rests on what was known at `known_at` may leave.
+    /// Returns whether a response based on the state at `known_at` may be sent.
     pub(crate) fn may_answer(&self, now: Timestamp, known_at: Timestamp) -> bool {
-        // Who has left has given up everything before.
+        // A broker that has left gave up all its partitions beforehand.
         let Some(journal) = &self.journal else { return self.phase.is_leaving() };
         let is_leased = |at: Timestamp| now < at.after_ms(self.config.lease_ms) || at >= known_at;
         journal.proven_at().is_some_and(is_leased)
     }
 
-    /// Whether it has no life.
+    /// Returns whether the broker has no current incarnation.
     pub(crate) const fn is_out(&self) -> bool {
         self.journal.is_none()
     }
 
-    /// From when on others are likely to lead in its place, unless the bucket takes something.
+    /// Returns the time at which other brokers will probably take over, unless a journal object is
+    /// committed first.
     pub(super) fn cut_off_at(&self) -> Option<Timestamp> {
         let lease_ms = self.config.lease_ms;
         Some(self.journal.as_ref()?.grown_at().after_ms(lease_ms + lease_ms / 10))
     }
 
-    /// Whether its clients are better off elsewhere: it cannot even tell them who leads.
+    /// Returns whether the broker is cut off from the cluster. It cannot even report current
+    /// leaders then, so clients should use another broker.
     pub(crate) fn is_cut_off(&self, now: Timestamp) -> bool {
         let has_fallen = || !self.contacts.is_empty() && !self.phase.is_leaving();
         self.cut_off_at().map_or_else(has_fallen, |at| at <= now)
     }
 
-    /// Whether so much waits in memory for the bucket that producers have to wait.
+    /// Returns whether the in-memory backlog for the bucket is so large that producers must wait.
     pub(crate) fn is_behind(&self) -> bool {
         let bytes_max = (2 * self.config.rules.checkpoint_bytes).max(WAITING_BYTES_MIN);
         self.lag().bytes > bytes_max || self.upkeep.grown_bytes > 2 * bytes_max
     }
 
-    /// What waits for the bucket, as of the last input.
+    /// Returns the lag of the bucket as of the last input.
     pub(crate) fn lag(&self) -> Lag {
         let waiting = self.journal.as_ref().and_then(Journal::waiting);
         let (bytes, since) = waiting.unwrap_or((0, self.now.at));

@@ -1,16 +1,16 @@
-//! A member's part in the cluster: between its node, which decides, and the bucket, which keeps.
+//! The cluster membership state machine, which sits between a broker and the bucket.
 //!
 //! ```text
-//!   node ── Confirm ──► journal of this life ──► bucket
-//!    ▲                                            │
-//!    └── Confirmed, Lead, Metadata, Placement ◄───┘ metadata, watches, takeovers
+//!   broker ── Confirm ──► this incarnation's journal ──► bucket
+//!    ▲                                                     │
+//!    └── Confirmed, leadership, metadata ◄─────────────────┘ metadata, failure detectors, takeovers
 //! ```
 //!
-//! * A life begins with the metadata, seals the life before it, and joins. From then on it leads what
-//!   the metadata say.
-//! * A member that was sealed loses everything it led at once, and joins as a new life.
-//! * What rests on memory alone is answered while nobody can have sealed this life
-//!   ([`Membership::may_answer`]).
+//! * A starting broker reads the metadata, seals its previous incarnation and joins. It then leads
+//!   the partitions that the metadata assigns to it.
+//! * A broker that is sealed loses all its partitions at once and rejoins as a new incarnation.
+//! * Responses based only on in-memory state are sent while the lease guarantees that this
+//!   incarnation has not been sealed ([`Membership::may_answer`]).
 
 mod ahead;
 mod begin;
@@ -60,53 +60,54 @@ use crate::cluster::{
 use crate::ids::IdSource;
 use crate::time::{Now, Timestamp};
 
-/// Producer ids that a member gets at once.
+/// The number of producer ids in a block.
 const PRODUCER_IDS: i64 = 1_000;
-/// How many others a member watches: as many may end at once without making anybody wait longer.
+/// The number of brokers that each broker monitors. That many can fail together without delaying
+/// detection.
 const WATCHED_MAX: usize = 3;
 
-/// What a member's part in the cluster sees of its node.
+/// The broker state that the membership state machine reads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeState<'a> {
     pub(crate) open: &'a Open,
-    /// It has made turns that it is about to ask to be committed.
+    /// Whether the broker has closed turns that it is about to submit for commit.
     pub(crate) has_more: bool,
-    /// It was told to lead partitions, and does not yet.
+    /// Whether the broker is still loading partitions that it has been assigned to lead.
     pub(crate) is_importing: bool,
 }
 
-/// What a member's part in the cluster leads to.
+/// An output of the membership state machine.
 #[derive(Clone, Debug)]
 pub(crate) enum Said {
-    /// News for the node.
+    /// An event for the broker.
     News(Told),
     /// An operation on the bucket.
     Op(BucketTicket, BucketOp),
-    /// Work to be done beside the node, with its number.
+    /// A job for a worker, with its id.
     Job(u64, Job),
-    /// A read of a segment that is in the bucket has ended; `None` if that is gone.
+    /// A completed read of a remote segment; `None` if the segment no longer exists.
     Read(u64, Option<Bytes>),
-    /// A greeting with this number goes to a member.
+    /// A ping with this id, to be sent to a broker.
     Greeting(u64, NodeId),
-    /// Another member's is answered.
+    /// The response to another broker's ping.
     GreetedBack(u64),
-    /// Something that people have to know.
+    /// An error that the operator must be notified of.
     Fault(String),
 }
 
-/// A member's part in the cluster.
+/// The membership state machine of a bucket-backed broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     config: MembershipConfig,
     ids: IdSource,
     phase: Phase,
     state: State,
-    /// Who is there, as the node was told.
+    /// The live brokers, as last reported to the local broker.
     contacts: Vec<Contact>,
     metadata: Metadata,
     ahead: Ahead,
     volume: Volume,
-    /// Of the life that goes on, if there is one.
+    /// The journal of the current incarnation, if there is one.
     journal: Option<Journal>,
     logs: Logs,
     upkeep: Upkeep,
@@ -117,24 +118,24 @@ pub(crate) struct Membership {
     watches: BTreeMap<Life, Watch>,
     handover: Handover,
     greetings: Greetings,
-    /// The clocks, as of the last input.
+    /// The time of the last input.
     now: Now,
-    /// The life that this process asked to begin.
+    /// The incarnation created by this process's most recent `Join` entry.
     asked: Option<Life>,
-    /// When what the phase does is to be tried again.
+    /// The time at which to retry the operation of the current phase.
     again_at: Timestamp,
     pause: Pause,
-    /// Another process joined as the same node.
+    /// Whether another process has joined with the same node id.
     is_replaced: bool,
     purposes: BTreeMap<BucketTicket, Purpose>,
     errands: Errands<Errand>,
-    /// The last number that an operation, a job or a takeover was given.
+    /// The last id assigned to an operation, job, ping or takeover.
     last_number: u64,
     said: VecDeque<Said>,
 }
 
 impl Membership {
-    /// A member that has not looked at the bucket yet.
+    /// Creates the state machine of a broker that has not yet accessed the bucket.
     pub(crate) fn new(config: MembershipConfig) -> Self {
         Self {
             ids: IdSource::new(config.entropy),
@@ -167,7 +168,7 @@ impl Membership {
         }
     }
 
-    /// What follows from the last input.
+    /// Returns the next output.
     pub(crate) fn poll(&mut self, now: Timestamp, node: NodeState<'_>) -> Option<Said> {
         if self.said.is_empty() {
             self.go_on(now, node);
@@ -175,17 +176,17 @@ impl Membership {
         self.said.pop_front()
     }
 
-    /// Who is there.
+    /// Returns the live brokers.
     pub(crate) fn contacts(&self) -> &[Contact] {
         &self.contacts
     }
 
-    /// The number behind the metadata that it has read.
+    /// Returns the number of the next metadata object to read.
     pub(crate) const fn metadata_end(&self) -> u64 {
         self.state.next()
     }
 
-    /// The node asks for something.
+    /// Handles a cluster output of the broker. Returns it if it is for the driver.
     pub(crate) fn node_says(
         &mut self,
         now: Timestamp,
@@ -204,7 +205,8 @@ impl Membership {
         None
     }
 
-    /// A turn of the node wants to be committed.
+    /// Adds the changes of a turn to the journal, fencing those of partitions that this incarnation
+    /// no longer leads.
     fn confirm(&mut self, now: Timestamp, id: ConfirmId, mut changes: Vec<SharedChange>) {
         let (mut fenced, mut changed) = (BTreeSet::new(), BTreeSet::new());
         changes.retain(|change| {
@@ -232,14 +234,14 @@ impl Membership {
         journal.add(now, turn, changes);
     }
 
-    /// Tells the node of turns that are committed, but for what was refused.
+    /// Notifies the broker that turns are committed, except for their fenced partitions.
     fn confirmed(&mut self, turns: impl IntoIterator<Item = Turn>) {
         for Turn { id, fenced, .. } in turns {
             self.said.push_back(Said::News(Told::Input(ClusterInput::Confirmed { id, fenced })));
         }
     }
 
-    /// Whether this life may say something of a partition at an epoch.
+    /// Returns whether this incarnation may write to a partition at the given epoch.
     fn leads(&self, (id, epoch): Led) -> bool {
         let placed = self.state.partitions().get(&id);
         !self.handover.has(id)
@@ -249,14 +251,16 @@ impl Membership {
                 .is_some_and(|it| (it.leader, it.epoch) == (Some(self.config.member.id), epoch))
     }
 
-    /// Begins to leave: hands over everything, and ends this life.
+    /// Begins a graceful leave, which ends this incarnation and passes its partitions to other
+    /// brokers.
     pub(crate) fn leave(&mut self) {
         self.metadata.keep(|entry| !matches!(entry, Entry::Join { .. }));
         self.again_at = Timestamp::default();
         self.phase = Phase::Leaving(None);
     }
 
-    /// Whether it has left, or never was there.
+    /// Returns whether the broker has finished leaving, or was asked to leave before it
+    /// joined.
     pub(crate) fn has_left(&self) -> bool {
         self.phase.is_leaving()
             && self.journal.is_none()

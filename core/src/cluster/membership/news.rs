@@ -1,4 +1,4 @@
-//! News of the metadata: what they mean for this member, and what its node is told.
+//! Applies metadata objects and notifies the broker of the resulting changes.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -18,11 +18,11 @@ use crate::mark;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
-/// About as many objects as the metadata take in that time.
+/// The approximate number of objects that can be appended to the metadata chain in one lease.
 const TURNS_PER_LEASE: u64 = 60;
 
 impl Membership {
-    /// The next object of the metadata is there.
+    /// Applies the next object of the metadata chain.
     pub(super) fn take_object(&mut self, now: Timestamp, object: Object) {
         match object {
             Object::Own(writer, entries) => {
@@ -32,7 +32,7 @@ impl Membership {
                 Ok((stamp, content)) if stamp.kind == Kind::Metadata => {
                     self.take_entries(now, stamp.writer, &content, false);
                 }
-                Ok(_) => self.refuse_bucket("it is of another kind"),
+                Ok(_) => self.refuse_bucket("unexpected object kind"),
                 Err(fault) => self.refuse_bucket(&fault.to_string()),
             },
         }
@@ -50,7 +50,8 @@ impl Membership {
             Ok(entries) => entries,
             Err(fault) => return self.refuse_bucket(&fault.to_string()),
         };
-        // Who ends a volume writes it, or whoever misses it at a start.
+        // A bundle is written by the broker that wrote its last object, or by one that finds it
+        // missing at startup.
         if let Some(op) = self.volume.add(self.state.next(), writer, content)
             && (is_own || self.ahead.reading == Reading::Objects)
         {
@@ -76,7 +77,8 @@ impl Membership {
         for takeover in self.takeovers.values_mut() {
             takeover.retain(|of| self.state.is_current(of));
         }
-        // Whoever is refused looks at what there is by then.
+        // Queue the rejections after the changes, so that rejected requests see the updated
+        // metadata.
         let refused = outdated.into_iter().map(|id| Said::News(Told::Refused(id)));
         self.said.extend(refused);
         if !self.lives().eq(members) {
@@ -87,17 +89,18 @@ impl Membership {
     fn refuse_bucket(&mut self, why: &str) {
         self.phase = super::Phase::Refused;
         let number = self.state.next();
-        let reason = alloc::format!("metadata object {number} of the bucket cannot be used: {why}");
+        let reason =
+            alloc::format!("failed to apply metadata object {number} from the bucket: {why}");
         self.said.push_back(Said::Fault(reason));
     }
 
-    /// Who is there, and whether aside.
+    /// Returns the live incarnations and whether each is isolated.
     fn lives(&self) -> impl Iterator<Item = (Life, bool)> {
         self.state.members().values().map(|joined| (joined.life, joined.is_aside))
     }
 
-    /// Somebody else has changed the metadata first. What this member planned about the same is not
-    /// to be written any more.
+    /// Withdraws and returns this broker's proposals that conflict with entries that another broker
+    /// wrote first.
     fn take_outdated(&mut self, theirs: &[Entry]) -> Vec<ProposalId> {
         let mut outdated = Vec::new();
         let mut touched = alloc::collections::BTreeSet::new();
@@ -122,8 +125,8 @@ impl Membership {
         outdated
     }
 
-    /// The node asks for a change. It may not have heard yet what others have changed: what it plans
-    /// about the same is outdated then.
+    /// Submits a metadata change from the broker. It is rejected if it conflicts with a change that
+    /// the broker has not yet received.
     pub(crate) fn propose(&mut self, id: ProposalId, records: Vec<Bytes>) {
         let touched = conflicts::touched(&self.state, &records);
         let is_outdated = self.said.iter().any(|said| match said {
@@ -159,8 +162,8 @@ impl Membership {
                 News::ProducerIds { .. } => {}
             }
         }
-        // Whoever waits for a topic is told who leads it. The node hears of no leader before it has
-        // joined once: that says that it may serve.
+        // Send the leaders first, so that a request waiting for a topic also sees its leaders. No
+        // leaders are sent before the first join, because that event allows the broker to serve.
         if !self.contacts.is_empty() {
             self.tell_leaders(leaders.clone());
         }
@@ -170,7 +173,7 @@ impl Membership {
         }
     }
 
-    /// Tells the node who leads what: everything.
+    /// Sends the leaders of all partitions to the broker.
     pub(super) fn tell_all(&mut self, now: Timestamp) {
         let led = self.state.partitions().iter().filter_map(|(id, placed)| {
             placed.leader.map(|node| (*id, Leader { node, epoch: placed.epoch }))
@@ -188,7 +191,8 @@ impl Membership {
         self.tell_node(Told::Leaders { members, leaders });
     }
 
-    /// Others are there, or not any more: each member watches those that follow it, in a ring.
+    /// Handles a membership change. Each broker monitors its successors in a ring ordered by node
+    /// id.
     pub(super) fn members_changed(&mut self, now: Timestamp) {
         self.meet(now);
         if self.journal.is_none() {
@@ -201,19 +205,21 @@ impl Membership {
         for (at, (_, joined)) in ring.take(WATCHED_MAX).enumerate() {
             let mut watch =
                 known.remove(&joined.life).unwrap_or_else(|| Watch::new(joined.life, lease_ms));
-            // The others are for when its first watcher dies with it.
+            // Later successors are polled less often. They matter only if their first monitor fails
+            // too.
             watch.look_ms = lease_ms / if at == 0 { 12 } else { 3 };
             self.watches.insert(joined.life, watch);
         }
         let aside: Vec<NodeId> =
             members.iter().filter(|(_, it)| it.is_aside).map(|(node, _)| *node).collect();
-        tracing::info!(members = ?members.keys(), ?aside, "who is there has changed");
+        tracing::info!(brokers = ?members.keys(), isolated = ?aside, "cluster membership changed");
         if aside.contains(&own) {
             mark!(MemberSteppedAside);
             self.handover.balance_by(now);
         }
-        // Who has just come may not stay. Members take turns: nobody serves what is handed over while
-        // its entry loses races.
+        // Wait a lease, because a broker that has just joined may not stay. Brokers stagger their
+        // handovers, because a partition is unavailable while its `Move` entry loses races for the
+        // chain.
         let turn = members.range(..own).count() as u64;
         self.handover.balance_by(now.after_ms(lease_ms + turn * lease_ms / TURNS_PER_LEASE));
         self.tell_node(Told::Aside(aside));

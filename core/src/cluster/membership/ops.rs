@@ -1,4 +1,4 @@
-//! Operations on the bucket: which are due, and what their answers lead to.
+//! Issues the bucket operations that are due and dispatches their results.
 
 use super::ahead::Reading;
 use super::purpose::{Errand, Purpose};
@@ -21,7 +21,7 @@ impl Membership {
         (self.config.lease_ms / 3).max(1)
     }
 
-    /// Begins everything that is due.
+    /// Starts all work that is due.
     pub(super) fn go_on(&mut self, now: Timestamp, node: NodeState<'_>) {
         if matches!(self.phase, Phase::Refused) {
             return;
@@ -65,7 +65,8 @@ impl Membership {
         self.greet(now, node.is_importing);
     }
 
-    /// A part of a file is to be read: whether that is an object, and not in the data directory.
+    /// Starts a ranged read if `path` refers to an object. Returns `false` if it is a file in the
+    /// data directory.
     pub(crate) fn reads(&mut self, ticket: u64, path: &FilePath, part: (u64, u32)) -> bool {
         let Some(object) = keys::object(path) else { return false };
         let (position, length) = part;
@@ -88,7 +89,7 @@ impl Membership {
         }
     }
 
-    /// When something is due, without an answer of the bucket.
+    /// Returns the time at which work is next due, not counting results from the bucket.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let of_phase = match &self.phase {
             Phase::Refused => return None,
@@ -117,7 +118,7 @@ impl Membership {
         others.into_iter().flatten().chain(watches).min()
     }
 
-    /// The bucket has answered.
+    /// Handles the result of a bucket operation.
     pub(crate) fn bucket_answered(
         &mut self,
         now: Timestamp,
@@ -147,7 +148,7 @@ impl Membership {
         }
     }
 
-    /// Takes the answer to an operation that no other has to follow at once.
+    /// Handles the result of an operation that needs no immediate follow-up operation.
     fn ended(&mut self, now: Timestamp, purpose: Purpose, result: BucketResult) {
         let own = self.writer();
         match purpose {
@@ -166,7 +167,7 @@ impl Membership {
                 if let Some(end) = watch.answered(now, (own, nonce), result) {
                     tracing::warn!(
                         node_id = self.state.node_of(life),
-                        "a member was silent for a lease, and is sealed"
+                        "sealed a broker whose lease expired"
                     );
                     self.metadata.wish(Entry::End { life, end });
                 }
@@ -189,8 +190,10 @@ impl Membership {
             Errand::Takeover(number, part) => {
                 let Some(takeover) = self.takeovers.get_mut(&number) else { return };
                 if let Err(fault) = takeover.answered(now, part, outcome) {
-                    let reason =
-                        alloc::format!("what a member wrote cannot be read: {fault} ({part:?})");
+                    let reason = alloc::format!(
+                        "failed to decode an object of a previous leader during takeover: \
+                             {fault} ({part:?})"
+                    );
                     self.said.push_back(Said::Fault(reason));
                 }
             }

@@ -1,4 +1,4 @@
-//! What the operations on the bucket that are under way are for.
+//! Tags that identify the purpose of each in-flight bucket operation.
 
 use alloc::string::String;
 
@@ -7,7 +7,7 @@ use crate::cluster::logs::image::Led;
 use crate::cluster::logs::reads::BlockId;
 use crate::cluster::logs::{rewrite, takeover};
 
-/// What an operation is for.
+/// The purpose of a bucket operation.
 #[derive(Clone, Debug)]
 pub(super) enum Purpose {
     Nothing,
@@ -17,14 +17,14 @@ pub(super) enum Purpose {
     Metadata,
     Journal(Life, u64),
     Watch(Life),
-    /// One try of the errand with this number.
+    /// One attempt of the retried operation with this id.
     Errand(u64),
 }
 
-/// What an operation is for that is tried until it ends.
+/// The purpose of an operation that is retried until its outcome is known.
 #[derive(Clone, Debug)]
 pub(super) enum Errand {
-    /// An object or a volume of the metadata, at a start.
+    /// A read of a metadata object or bundle at startup.
     Ahead(u64),
     Volume,
     Read(BlockId),
@@ -37,7 +37,7 @@ pub(super) enum Errand {
 }
 
 impl Errand {
-    /// Whether it ends with the life that began it.
+    /// Returns whether the operation is cancelled when the incarnation that started it ends.
     pub(super) const fn is_of_a_life(&self) -> bool {
         !matches!(self, Self::Ahead(_) | Self::Volume | Self::Read(_) | Self::Sweep(_))
     }

@@ -1,4 +1,4 @@
-//! Compaction and merging of the logs that this life leads, one at a time and each in its turn.
+//! Compacts and merges the logs that this incarnation leads, one at a time in round-robin order.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -11,13 +11,13 @@ use crate::cluster::logs::image::Led;
 use crate::cluster::logs::rewrite::{self, Rewrite};
 use crate::cluster::{BucketOutcome, Told, keys};
 
-/// What is written anew, and what may be next.
+/// The rewrite in progress and the candidates for the next one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rewriting {
     current: Option<Rewrite>,
-    /// The job that it waits for.
+    /// The id of the job that the rewrite is waiting for.
     job: Option<u64>,
-    /// Logs that may be worth it, and the one that was looked at last.
+    /// The logs that may need a rewrite, and (next field) the one that was checked last.
     pub(super) candidates: BTreeSet<Led>,
     last: Option<Led>,
 }
@@ -32,12 +32,13 @@ impl Rewriting {
 }
 
 impl Membership {
-    /// Goes on with the pieces that are written anew, or begins with others: one log at a time.
+    /// Advances the current rewrite, or starts the next one.
     pub(super) fn rewrite(&mut self, open: &Open) {
         if self.rewriting.current.as_ref().is_some_and(|rewrite| !self.leads(rewrite.of)) {
             self.give_up_rewrite();
         }
-        // A checkpoint under way has worked out what is known from what compaction changes.
+        // A checkpoint in progress derived its log state from data that compaction changes, so a
+        // compaction must wait for it.
         let is_free = self.upkeep.checkpoint.is_none();
         let is_done = |it: &mut Rewrite| it.is_written() && (is_free || !it.is_compaction());
         if let Some(rewrite) = self.rewriting.current.take_if(is_done)
@@ -68,20 +69,20 @@ impl Membership {
         }
     }
 
-    /// A piece of its work is done.
+    /// Handles a completed compaction job.
     pub(crate) fn job_done(&mut self, number: u64, done: JobDone) {
         if self.rewriting.job.take_if(|job| *job == number).is_some()
             && let Some(rewrite) = &mut self.rewriting.current
             && rewrite.job_done(done) == Err(Unreadable)
         {
-            let folder = keys::log(rewrite.of.0);
-            tracing::warn!(%folder, "a log is not compacted: a batch of it is damaged");
+            let prefix = keys::log(rewrite.of.0);
+            tracing::warn!(%prefix, "log compaction aborted: a remote segment contains a corrupt batch");
             self.give_up_rewrite();
         }
     }
 
     pub(super) fn rewrite_answered(&mut self, part: rewrite::Part, outcome: BucketOutcome) {
-        // Retention may have taken a piece meanwhile.
+        // Retention may have deleted a segment in the meantime.
         if self.rewriting.current.as_mut().is_some_and(|it| it.answered(part, outcome).is_err()) {
             self.give_up_rewrite();
         }

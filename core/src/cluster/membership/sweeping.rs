@@ -1,9 +1,9 @@
-//! What deleted topics and lives that are over have left behind, out of the bucket. One member does it
-//! for all.
+//! Garbage collection of the objects of deleted topics and ended incarnations. The broker with the
+//! lowest node id does this for the cluster.
 //!
-//! Seals stay: a process that still thinks it lives has to meet its own. That is not always the one that
-//! the metadata name. Objects that were on their way may lie behind the first seal, and a second watcher
-//! seals behind those.
+//! Seals are never deleted, because a process that is unaware of being sealed must still run into
+//! its seal. That is not always the seal recorded in the metadata: objects that were in flight may
+//! follow the first seal, and a second failure detector then seals after those.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -16,33 +16,35 @@ use crate::cluster::metadata::entry::Entry;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
 use crate::time::Timestamp;
 
-/// Operations at once.
+/// The maximum number of operations in flight.
 const FLYING_MAX: usize = 8;
 
-/// A folder that is swept.
+/// A key prefix whose objects are being deleted.
 #[derive(Clone, Debug)]
 struct Folder {
-    /// What says that it was.
+    /// The metadata entry that records the completed deletion.
     entry: Entry,
-    /// Names that may be those of seals.
+    /// Keys that may hold a seal, and so must be read before they are deleted.
     doubtful: BTreeSet<String>,
     ops: Vec<BucketOp>,
 }
 
-/// The sweeping of one member.
+/// The garbage collection state of a broker.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sweep {
-    /// What was of no use at the last look, a lease ago: by now whoever wrote there has heard of it.
+    /// The prefixes that were unneeded at the previous check, one lease ago. By now their writers
+    /// have seen the metadata change.
     seen: Vec<Folder>,
     look_at: Timestamp,
     due: Vec<Folder>,
     flying: usize,
-    /// The folders that were swept since; the metadata hear of all at once.
+    /// The entries for the prefixes deleted in this round. They are submitted to the metadata
+    /// together.
     done: Vec<Entry>,
 }
 
 impl Membership {
-    /// Goes on with the sweep under way, or begins one.
+    /// Advances the current garbage collection round, or starts one.
     pub(super) fn sweep(&mut self, now: Timestamp) {
         let is_first = self.state.members().keys().next() == Some(&self.config.member.id);
         if is_first

@@ -1,9 +1,13 @@
-//! Keeping the logs that this life leads: checkpoints, and deleting what they leave over.
+//! Writes checkpoints of the logs that this incarnation leads, and deletes the objects that they
+//! make obsolete.
 //!
-//! A delete has no condition, so an object goes only when nobody can come to need it:
-//! * A checkpoint is there that does not name it, and the log was still led here then. Who is handed
-//!   the log later reads that checkpoint, or a newer one.
-//! * A number of the journal is committed that was begun after that. Who seals this life does so later.
+//! A DELETE is unconditional, so an object is deleted only when no broker can ever need it. Both of
+//! these must hold:
+//!
+//! * A checkpoint exists that does not reference the object, and this broker still led the log when
+//!   it completed. A broker that is handed the log later reads that checkpoint or a newer one.
+//! * A journal object that was started after that is committed. Any seal of this incarnation comes
+//!   later still.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -18,48 +22,51 @@ use crate::partition::Partition;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
-/// Numbers that a journal has at most behind its checkpoint, give or take those on their way.
+/// The number of journal objects after which a checkpoint is written, apart from those in flight.
 const NUMBERS_MAX: u64 = 256;
-/// Objects that are deleted at once.
+/// The maximum number of DELETEs in flight.
 const DELETING_MAX: usize = 8;
 
-/// The logs that the node serves, with their topics' settings.
+/// The broker's open partitions, which carry their topic configuration.
 pub(super) type Open = BTreeMap<PartitionId, Partition>;
 
-/// An object that is to go.
+/// An object that is scheduled for deletion.
 #[derive(Clone, Debug)]
 struct Garbage {
     key: String,
-    /// The number of the journal that has to be committed first.
+    /// The journal object that must be committed first.
     proof: u64,
-    /// Watchers and takeovers that are under way need not begin again if it stays until then.
+    /// The earliest time of deletion. The delay lets failure detectors and takeovers in progress
+    /// finish without restarting.
     at: Timestamp,
 }
 
-/// What one life has to do for its logs.
+/// The checkpoint and deletion state of an incarnation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Upkeep {
-    /// Bytes that the journal has grown by since the last checkpoint began.
+    /// The growth of the journal since the last checkpoint began, in bytes.
     pub(super) grown_bytes: u64,
-    /// Whether somebody else's journal is needed for what this life leads.
+    /// Whether a log that this incarnation leads still depends on another incarnation's journal.
     pub(super) is_rootless: bool,
-    /// Logs that were taken over, and from when on: their folders may hold what nobody names.
+    /// Logs that were taken over and may have orphaned objects, each with the time at which to list
+    /// its prefix.
     pub(super) unlisted: VecDeque<(Timestamp, Led)>,
     is_listing: bool,
-    /// Deletion or compaction waits for a checkpoint.
+    /// Whether deletion or compaction is waiting for a checkpoint.
     is_awaited: bool,
-    /// The first number that the newest checkpoint does not cover.
+    /// The first journal object number that the newest checkpoint does not cover.
     newest: Option<u64>,
-    /// With the number of the metadata below which it describes all that this life was given.
+    /// The checkpoint in progress. If the metadata object number is set, the checkpoint covers
+    /// every partition assigned to this incarnation below that number.
     pub(super) checkpoint: Option<(Checkpoint, Option<u64>)>,
     garbage: VecDeque<Garbage>,
     deleting: usize,
-    /// When all logs are looked at next.
+    /// The time of the next check of all logs.
     pub(super) look_at: Timestamp,
 }
 
 impl Membership {
-    /// Begins what is due.
+    /// Starts the checkpoints, rewrites and deletions that are due.
     pub(super) fn keep_up(&mut self, now: Timestamp, open: &Open) {
         let Some(journal) = self.journal.as_ref().filter(|_| !self.phase.is_leaving()) else {
             return;
@@ -115,7 +122,7 @@ impl Membership {
             || upkeep.is_awaited
             || covers - upkeep.newest.unwrap_or(0) > NUMBERS_MAX
             || upkeep.grown_bytes > self.config.rules.checkpoint_bytes;
-        // Each has a name of its own.
+        // Each checkpoint needs a distinct key, so it must cover more than the previous one.
         let is_free = upkeep.checkpoint.is_none() && upkeep.newest < Some(covers);
         if !(is_wanted && is_free && journal.is_cut()) {
             return;
@@ -123,7 +130,8 @@ impl Membership {
         let (led, upkeep) = (self.led(), &mut self.upkeep);
         for (of, image) in self.logs.extract_if(.., |of, _| !self.state.needs(life, *of)) {
             if !self.state.partitions().contains_key(&of.0) {
-                // Some may have come after their topic's folder was swept.
+                // Some objects may have been written after their topic's prefix was garbage
+                // collected.
                 let names = image.names(of.0).chain(image.unneeded.iter().cloned());
                 upkeep.garbage.extend(names.map(|key| Garbage { key, proof: 0, at: Timestamp(0) }));
             }
@@ -135,7 +143,7 @@ impl Membership {
         (upkeep.grown_bytes, upkeep.is_awaited) = (0, false);
     }
 
-    /// An object of the checkpoint is there.
+    /// Handles a completed PUT of the checkpoint in progress.
     pub(super) fn checkpoint_grew(&mut self, now: Timestamp) {
         let written = self.upkeep.checkpoint.take_if(|(checkpoint, _)| checkpoint.created());
         let (Some((checkpoint, through)), Some(journal)) = (written, &self.journal) else { return };
@@ -161,7 +169,8 @@ impl Membership {
         self.upkeep.deleting -= 1;
     }
 
-    /// A log's folder was listed. What earlier leaders wrote and this one does not name, nobody will.
+    /// Handles the LIST of a log's prefix. An object of an earlier leader that this leader does not
+    /// reference is an orphan, and is scheduled for deletion.
     pub(super) fn strays_listed(&mut self, of: Led, outcome: BucketOutcome) {
         self.upkeep.is_listing = false;
         let (Some(image), BucketOutcome::Keys(found)) = (self.logs.get_mut(&of), outcome) else {

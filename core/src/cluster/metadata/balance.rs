@@ -1,10 +1,12 @@
-//! Which partitions a member hands to others. All members work out the same shares from the metadata, and
-//! each gives what it has too much of.
+//! Chooses the partitions that a broker hands over. All brokers compute the same target shares from
+//! the metadata, and each gives away its own surplus.
 //!
-//! 1. A partition that an operator has assigned goes to the first of its nodes that is there, and stays.
-//! 2. Busy partitions move until members have about the same load.
-//! 3. Idle ones move until they lead as many. So neither rule undoes what the other did. Where there is
-//!    no load to speak of, all are idle.
+//! 1. A partition that an operator has assigned moves to the first of its brokers that is live, and
+//!    stays there.
+//! 2. Busy partitions move until the brokers have about the same load.
+//! 3. Idle partitions move until the brokers lead the same number of partitions. Rules 2 and 3 move
+//!    different partitions, so neither undoes the other. If the cluster's load is negligible, all
+//!    partitions count as idle.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,32 +17,34 @@ use crate::cluster::NodeId;
 use crate::mark;
 use crate::types::PartitionId;
 
-/// What differs by no more than this part is left as it is: each move makes clients wait.
+/// A difference of at most the value divided by this is tolerated, because every move delays
+/// clients.
 const TOLERATED_PART: u64 = 4;
-/// Partitions that a member may lead more than another, besides that.
+/// The additional tolerated difference in partition count between two brokers.
 const TOLERATED_PARTITIONS: u64 = 4;
-/// A partition with less than this part of [`Weights::load_min`] is idle.
+/// A partition is idle if its load is at most [`Weights::load_min`] divided by this value.
 const IDLE_PART: u64 = 1_024;
 
-/// What only a member itself knows. Loads are in bytes a second.
+/// The load measurements that are local to a broker, in bytes per second.
 #[derive(Clone, Debug)]
 pub(crate) struct Weights {
-    /// Of the partitions that it has led long enough to tell.
+    /// The load of each partition that the broker has led long enough to measure.
     pub(crate) rates: BTreeMap<PartitionId, u64>,
-    /// Less is no load to speak of, for a whole cluster.
+    /// The total cluster load below which load is considered negligible.
     pub(crate) load_min: u64,
 }
 
 type Moves = Vec<(PartitionId, NodeId)>;
 
-/// By how much a member's load is another than the metadata say, if that matters.
+/// Returns the difference between a broker's measured load and its load in the metadata, if it is
+/// significant.
 pub(crate) fn load_to_tell(state: &State, own: NodeId, weights: &Weights) -> Option<i64> {
     let (told, load) = (state.members().get(&own)?.load, weights.rates.values().sum::<u64>());
     let matters = told.abs_diff(load) > told.max(weights.load_min) / TOLERATED_PART;
     (matters && state.members().len() > 1).then(|| load.cast_signed() - told.cast_signed())
 }
 
-/// How moves change the load of each member.
+/// Returns the change in each broker's load that `moves` cause.
 pub(crate) fn shifted(
     state: &State,
     own: NodeId,
@@ -62,7 +66,8 @@ fn has_load(state: &State, weights: &Weights) -> bool {
     state.members().values().map(|joined| joined.load).sum::<u64>() >= weights.load_min
 }
 
-/// What a member is to hand over, and to whom. With `is_exact` no partition too many is tolerated.
+/// Returns the partitions that a broker should hand over, with their new leaders. With `is_exact`,
+/// no surplus in partition count is tolerated.
 pub(crate) fn moves(state: &State, own: NodeId, weights: &Weights, is_exact: bool) -> Moves {
     let (mut moves, mut free) = (Vec::new(), Vec::new());
     for (id, placed) in state.partitions().iter().filter(|(_, it)| it.leader == Some(own)) {
@@ -90,7 +95,7 @@ fn by_load(state: &State, own: NodeId, mut busy: Vec<(u64, PartitionId)>) -> Mov
     let mut moves = Vec::new();
     for (to, mut left) in gifts(state, own, |joined| joined.load, |load| load / TOLERATED_PART) {
         busy.retain(|(rate, id)| {
-            // One that is somewhat too large still leaves both nearer to each other.
+            // Moving a partition that is somewhat too large still reduces the imbalance.
             let goes = *rate <= left + left / 2;
             if goes {
                 mark!(MovedByLoad);
@@ -107,7 +112,7 @@ fn by_count(state: &State, own: NodeId, free: &[PartitionId], is_exact: bool) ->
     let tolerated =
         |leads| if is_exact { 0 } else { leads / TOLERATED_PART + TOLERATED_PARTITIONS };
     let gifts = gifts(state, own, |joined| joined.leads, tolerated);
-    // Each taker gets some of every topic.
+    // Interleave the recipients, so that each gets a share of every topic.
     let in_turn = |(to, count): (NodeId, u64)| (0..count).map(move |at| ((at << 32) / count, to));
     let mut takers: Vec<_> = gifts.into_iter().flat_map(in_turn).collect();
     takers.sort_unstable();
@@ -116,7 +121,8 @@ fn by_count(state: &State, own: NodeId, free: &[PartitionId], is_exact: bool) ->
     chosen.zip(takers.iter().map(|(_, to)| *to)).collect()
 }
 
-/// How much a member gives to whom, so that all have the same, give or take one.
+/// Returns the amount that `own` should transfer to each other broker so that all amounts differ by
+/// at most one.
 fn gifts(
     state: &State,
     own: NodeId,
@@ -127,7 +133,7 @@ fn gifts(
     let mut all: Vec<(u64, NodeId)> = members.map(|(node, it)| (amount(it), *node)).collect();
     all.sort_unstable_by_key(|(has, node)| (Reverse(*has), *node));
     let (total, count) = (all.iter().map(|(has, _)| has).sum::<u64>(), all.len() as u64);
-    // Who has most keeps the odd ones.
+    // The brokers with the largest amounts keep the remainder.
     let share = |rank: u64| total / count + u64::from(rank < total % count);
     let lacks = |(rank, &(has, node))| (node, has, share(rank).saturating_sub(has));
     let mut takers: Vec<(NodeId, u64, u64)> = (0..).zip(&all).map(lacks).collect();

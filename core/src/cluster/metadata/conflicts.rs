@@ -1,5 +1,5 @@
-//! Which changes of the metadata are in each other's way: one that was planned without the other must not
-//! follow it.
+//! Conflict detection for metadata changes. A change must not be written after a conflicting change
+//! that it was planned without.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -9,15 +9,15 @@ use bytes::Bytes;
 use super::state::State;
 use crate::meta::records::MetaRecord;
 
-/// Kafka's `ConfigResource.Type` of topics.
+/// Kafka's `ConfigResource.Type` for topics.
 const TOPIC: i8 = 2;
-/// None of Kafka's.
+/// A resource type for feature levels, which Kafka does not use for any resource.
 const FEATURES: i8 = 0;
 
-/// What records are about, by kind and name. Rights, logins, quotas and assignments are in nobody's way:
-/// the later one holds.
+/// Returns the resources that `records` modify, by type and name. ACLs, SCRAM credentials, quotas
+/// and assignments never conflict: the last write wins.
 pub(crate) fn touched(state: &State, records: &[Bytes]) -> BTreeSet<(i8, String)> {
-    // `a.b` cannot be beside `a_b`.
+    // The topic names `a.b` and `a_b` collide.
     let topic = |name: &str| (TOPIC, name.replace('.', "_"));
     let of = |record: &Bytes| match MetaRecord::decode(record).ok()? {
         MetaRecord::Topic { name, .. } => Some(topic(name.as_str())),

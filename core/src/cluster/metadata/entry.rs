@@ -1,7 +1,7 @@
-//! What the chain of metadata is made of. Persisted: never renumber.
+//! The entries of the metadata chain. The kind numbers are persisted and must never change.
 //!
-//! An entry is its kind, its length, and its fields. What a later release adds behind the fields is
-//! passed over.
+//! An entry is encoded as its kind, its length and its fields. Trailing fields added by a later
+//! release are skipped.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,42 +12,45 @@ use crate::cluster::{Contact, Life, NodeId};
 use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_string, put_uvarint};
 use crate::types::{PartitionId, TopicId};
 
-/// The format of a new bucket. One that began in an older format goes on in this one.
+/// The format of a new bucket. A bucket created in an older format continues in this one.
 pub(crate) const FORMAT: i16 = 2;
 
-/// An entry. Whoever wrote the object asks for it.
+/// An entry of the metadata chain. "The writer" is the incarnation that wrote the enclosing object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
-    /// The cluster begins; first of all.
+    /// Creates the cluster. Always the first entry.
     Found { format: i16 },
-    /// A member's new life begins. It is called by the number of this object.
+    /// A broker joins as a new incarnation, which is identified by the number of this object.
     Join { member: Contact },
-    /// Another life was sealed: numbers of its journal from `end` on never were.
+    /// An incarnation was sealed. Its journal objects from `end` on were never committed.
     End { life: Life, end: u64 },
-    /// The writer leads these no more: what it says of them lies below `end` of its journal.
+    /// The writer hands over these partitions. Its changes to them are in journal objects below
+    /// `end`.
     Move { to: Vec<(PartitionId, NodeId)>, end: u64 },
-    /// A checkpoint of the writer describes every partition that it was given below this number of
-    /// the metadata: nobody needs older journals for them.
+    /// A checkpoint of the writer covers every partition assigned to it below this metadata object
+    /// number, so they no longer need older journals.
     Rooted { through: u64 },
-    /// Records of the metadata that Kafka's requests change.
+    /// Kafka metadata records, such as topic and config changes.
     Records { proposal: u64, records: Vec<Bytes> },
-    /// Nobody needs what this life wrote, and but for its seal it is deleted.
+    /// The objects of this incarnation are no longer needed and have been deleted, except for its
+    /// seal.
     Swept { life: Life },
-    /// The objects of a topic that was deleted are gone.
+    /// The objects of a deleted topic have been deleted.
     TopicSwept { id: TopicId },
-    /// The writer does not reach the other members, and is to lead nothing; or it does again.
+    /// Sets whether the writer is isolated from the other brokers. An isolated broker should lead
+    /// no partitions.
     Aside { is_so: bool },
-    /// A member's load is so many bytes a second more.
+    /// A broker's load changed by `change` bytes per second.
     Load { node: NodeId, change: i64 },
-    /// All partitions come with logs, which the checkpoint of this life has at this epoch. Only at the
-    /// beginning.
+    /// All partitions have imported logs, which are in this incarnation's checkpoint at this epoch.
+    /// Written only in the first object.
     Brought { life: Life, epoch: i32 },
-    /// The writer gets so many producer ids.
+    /// Allocates `count` producer ids to the writer.
     ProducerIds { count: i64 },
 }
 
 impl Entry {
-    /// Whether clients or other members wait for all to have it.
+    /// Returns whether clients or other brokers wait for the entry to reach all brokers.
     pub(crate) const fn is_urgent(&self) -> bool {
         use Entry::{Aside, End, Join, Move, Records};
         matches!(self, Join { .. } | End { .. } | Move { .. } | Records { .. } | Aside { .. })
@@ -157,7 +160,7 @@ impl Entry {
     }
 }
 
-/// Writes entries.
+/// Encodes entries.
 pub(crate) fn encode<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Bytes {
     let mut out = BytesMut::new();
     let mut fields = BytesMut::new();
@@ -170,7 +173,7 @@ pub(crate) fn encode<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Bytes 
     out.freeze()
 }
 
-/// Reads entries.
+/// Decodes entries.
 pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<Entry>, RecordFault> {
     let mut reader = Reader::new(bytes);
     let mut entries = Vec::new();
@@ -188,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_survive_a_round_trip_and_cut_ones_are_refused() {
+    fn entries_round_trip_and_truncated_input_is_rejected() {
         let id = PartitionId { topic_id: TopicId(9), partition: 3 };
         let entries = [
             Entry::Found { format: FORMAT },

@@ -1,4 +1,4 @@
-//! What all members agree on, and the chain in which they write it down.
+//! The cluster metadata that all brokers agree on, and the chain of objects that stores it.
 
 pub(super) mod balance;
 pub(super) mod conflicts;

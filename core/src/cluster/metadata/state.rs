@@ -1,16 +1,15 @@
-//! What the chain of metadata says: who is there, and who leads what.
+//! The state derived from the metadata chain: live brokers and partition leaders.
 //!
-//! Every member applies the same objects in the same order, so all of them come to the same, and an
-//! entry says what happened and not what follows from it: the partitions of a thousand members' end
-//! are given to others by one entry.
+//! Every broker applies the same objects in the same order and so reaches the same state. An entry
+//! therefore records only an event and not its consequences: a single `End` entry reassigns all of
+//! a broker's partitions, however many there are.
 //!
 //! Rules:
-//! * A partition's epoch rises with each change of its leader.
-//! * A partition remembers the lives whose journals are needed to know its log
-//!   ([`Placed::before`]), until its leader's checkpoint describes it.
-//! * An entry that makes no sense any more (of a life that has ended, about a partition that moved)
-//!   changes nothing.
-//! * What an entry leads to is part of the format: a later release has to come to the same leaders.
+//! * A partition's epoch increases with every leader change.
+//! * A partition tracks the incarnations whose journals are needed to rebuild its log
+//!   ([`Placed::before`]), until its leader's checkpoint covers it.
+//! * A stale entry (from an ended incarnation, or for a partition that has moved) has no effect.
+//! * The effect of an entry is part of the format: a later release must derive the same leaders.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -23,65 +22,66 @@ use crate::meta::assignment::{self, PARTITION_CHANGE};
 use crate::meta::records::MetaRecord;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 
-/// More than a member ever has; the loads of all can be added.
+/// A cap on a broker's load. It is above any real load, and low enough that the sum over all
+/// brokers cannot overflow.
 const LOAD_MAX: u64 = 1 << 40;
 
-/// A part of a log in the journal of a life that led it.
+/// The part of a log that is in the journal of a previous leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stretch {
     pub(crate) life: Life,
-    /// The epoch of that leadership.
+    /// The leader epoch.
     pub(crate) epoch: i32,
-    /// The journal says nothing of it from this number on.
+    /// The first journal object number that holds no changes to the log.
     pub(crate) end: u64,
 }
 
-/// Who leads a partition, and where its log is.
+/// The leader of a partition and the location of its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Placed {
     pub(crate) leader: Option<NodeId>,
-    /// -1 before there ever was a leader.
+    /// The leader epoch; -1 if the partition has never had a leader.
     pub(crate) epoch: i32,
-    /// The number of the metadata that made it so.
+    /// The number of the metadata object that assigned the current leader.
     pub(crate) since: u64,
-    /// What is needed besides the leader's own journal, oldest first.
+    /// The journal spans needed in addition to the leader's own journal, oldest first.
     pub(crate) before: Vec<Stretch>,
-    /// The nodes that an operator wants it on, the preferred one first.
+    /// The brokers to which an operator has assigned the partition, the preferred one first.
     pub(crate) assigned: Vec<NodeId>,
 }
 
-/// A member and its life.
+/// A live broker and its incarnation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Joined {
     pub(crate) member: Contact,
     pub(crate) life: Life,
-    /// How many partitions it leads.
+    /// The number of partitions that the broker leads.
     pub(crate) leads: u64,
-    /// Bytes a second that are written to them, as it said last.
+    /// The last reported write rate to those partitions, in bytes per second.
     pub(crate) load: u64,
-    /// It does not reach the others. Never true of all.
+    /// Whether the broker cannot reach the others. At least one broker is always not isolated.
     pub(crate) is_aside: bool,
 }
 
-/// What an object changed.
+/// A change that results from applying a metadata object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum News {
-    /// Records of the metadata, from this offset on.
+    /// Kafka metadata records, starting at `offset`.
     Records { offset: Offset, records: Vec<Bytes>, proposal: u64 },
-    /// Who leads a partition.
+    /// A partition has a new leader.
     Led(PartitionId, Leader),
-    /// Where an operator wants a partition.
+    /// An operator assigned a partition to these brokers.
     Assigned(PartitionId, Vec<NodeId>),
-    /// The writer got producer ids.
+    /// Producer ids were allocated to the writer.
     ProducerIds { first: ProducerId, count: i64 },
 }
 
-/// The bucket is of another kind of cluster.
+/// The error for a bucket whose format this release does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bucket is of format {0}, and this release knows {FORMAT}")]
+#[error("unsupported bucket format {0}; this release supports formats up to {FORMAT}")]
 pub(crate) struct OtherFormat(i16);
 
-/// What all members agree on.
+/// The cluster metadata state, which is the same on all brokers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     /// The number of the next object.
@@ -89,17 +89,17 @@ pub(crate) struct State {
     /// The offset of the next record.
     offset: Offset,
     members: BTreeMap<NodeId, Joined>,
-    /// Lives that are over and not swept away, with the numbers of their seals.
+    /// Ended incarnations that are not yet garbage collected, with the numbers of their seals.
     ended: BTreeMap<Life, u64>,
     topics: BTreeMap<TopicId, (TopicName, i32)>,
-    /// Topics that were deleted and not swept away.
+    /// Deleted topics that are not yet garbage collected.
     removed: BTreeSet<TopicId>,
     partitions: BTreeMap<PartitionId, Placed>,
     next_producer_id: ProducerId,
 }
 
 impl State {
-    /// The number of the next object.
+    /// Returns the number of the next object.
     pub(crate) const fn next(&self) -> u64 {
         self.next
     }
@@ -112,22 +112,22 @@ impl State {
         &self.partitions
     }
 
-    /// Whether a life has not ended.
+    /// Returns whether an incarnation is live.
     pub(crate) fn lives(&self, life: Life) -> bool {
         self.members.values().any(|joined| joined.life == life)
     }
 
-    /// Whether a node is there, and has not stepped aside.
+    /// Returns whether a broker is live and not isolated.
     pub(crate) fn takes_partitions(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|joined| !joined.is_aside)
     }
 
-    /// Who is to lead a partition by an operator's wish.
+    /// Returns the first of a partition's assigned brokers that can lead it.
     pub(crate) fn home(&self, placed: &Placed) -> Option<NodeId> {
         placed.assigned.iter().copied().find(|node| self.takes_partitions(*node))
     }
 
-    /// The name of a topic.
+    /// Returns the name of a topic.
     pub(crate) fn topic(&self, id: TopicId) -> Option<&TopicName> {
         self.topics.get(&id).map(|(name, _)| name)
     }
@@ -136,7 +136,8 @@ impl State {
         &self.removed
     }
 
-    /// Lives that are over and of which nobody needs anything, with the numbers of their seals.
+    /// Returns the ended incarnations that no partition depends on, with the numbers of their
+    /// seals.
     pub(crate) fn unneeded(&self) -> BTreeMap<Life, u64> {
         let mut lives = self.ended.clone();
         if !lives.is_empty() {
@@ -147,18 +148,19 @@ impl State {
         lives
     }
 
-    /// Whether a leadership is the newest of its partition.
+    /// Returns whether `epoch` is the epoch of the partition's current leader.
     pub(crate) fn is_current(&self, (id, epoch): (PartitionId, i32)) -> bool {
         self.partitions.get(&id).is_some_and(|it| it.leader.is_some() && it.epoch == epoch)
     }
 
-    /// Whether somebody needs what a life has written in a leadership.
+    /// Returns whether the changes that an incarnation wrote to a partition at `epoch` are still
+    /// needed.
     pub(crate) fn needs(&self, life: Life, (id, epoch): (PartitionId, i32)) -> bool {
         let mut before = self.partitions.get(&id).into_iter().flat_map(|placed| &placed.before);
         self.is_current((id, epoch)) || before.any(|it| (it.life, it.epoch) == (life, epoch))
     }
 
-    /// Takes the next object.
+    /// Applies the entries of the next object and returns the resulting changes.
     pub(crate) fn apply(
         &mut self,
         writer: Life,
@@ -189,7 +191,8 @@ impl State {
                 Entry::Records { proposal, records } => {
                     let offset = self.offset;
                     self.offset += i64::try_from(records.len()).unwrap_or(0);
-                    // The records first: who leads a partition that is unknown is no news.
+                    // Emit the records first, because the leader of an unknown partition cannot be
+                    // applied.
                     let of_records = records.clone();
                     news.push(News::Records { offset, records, proposal });
                     self.records(&of_records, &mut news);
@@ -214,7 +217,7 @@ impl State {
     }
 
     fn join(&mut self, member: Contact, news: &mut Vec<News>) {
-        // The life before has to be sealed first.
+        // The previous incarnation must be sealed first.
         if self.members.contains_key(&member.id) {
             return;
         }
@@ -262,7 +265,7 @@ impl State {
             if let Some(joined) = self.members.get_mut(&from) {
                 joined.leads -= 1;
             }
-            // Whoever was to get it may be gone.
+            // The intended leader may have left or become isolated.
             let to = self.takes_partitions(*node).then_some(*node);
             self.lead(*id, to, news);
         }
@@ -339,7 +342,8 @@ impl State {
         }
     }
 
-    /// Gives a partition without a leader to a member, to its home, or to whoever leads least.
+    /// Assigns a leaderless partition to `to`, or else to its preferred leader, or else to the
+    /// broker that leads the fewest partitions.
     fn lead(&mut self, id: PartitionId, to: Option<NodeId>, news: &mut Vec<News>) {
         let least = || {
             self.members.iter().min_by_key(|(node, joined)| (joined.is_aside, joined.leads, **node))

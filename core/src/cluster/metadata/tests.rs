@@ -1,4 +1,4 @@
-//! Who leads what after members came and went.
+//! Tests of leader assignment as brokers join and leave.
 
 use alloc::vec::Vec;
 
@@ -33,7 +33,7 @@ fn leaders(state: &State) -> Vec<(NodeId, i32)> {
 }
 
 #[test]
-fn the_partitions_of_whoever_ends_go_to_the_others_at_higher_epochs() {
+fn partitions_of_ended_broker_move_at_higher_epochs() {
     let mut state = State::default();
     for node in 1..=3 {
         apply(&mut state, 0, member(node));
@@ -49,7 +49,7 @@ fn the_partitions_of_whoever_ends_go_to_the_others_at_higher_epochs() {
 }
 
 #[test]
-fn partitions_without_a_member_wait_for_the_next_one() {
+fn leaderless_partitions_go_to_the_next_broker_that_joins() {
     let mut state = State::default();
     apply(&mut state, 0, topic(7, 2));
     assert_eq!(leaders(&state), [(-1, -1); 2]);
@@ -62,7 +62,7 @@ fn partitions_without_a_member_wait_for_the_next_one() {
 }
 
 #[test]
-fn a_second_life_of_a_node_has_to_end_the_first() {
+fn join_is_ignored_while_previous_incarnation_is_live() {
     let mut state = State::default();
     apply(&mut state, 0, member(1));
     apply(&mut state, 0, member(1));
@@ -70,7 +70,7 @@ fn a_second_life_of_a_node_has_to_end_the_first() {
 }
 
 #[test]
-fn a_checkpoint_forgets_the_journals_of_what_was_given_before_it() {
+fn checkpoint_releases_journals_of_earlier_assigned_partitions() {
     let mut state = State::default();
     apply(&mut state, 0, member(1));
     apply(&mut state, 0, member(2));
@@ -89,7 +89,7 @@ fn a_checkpoint_forgets_the_journals_of_what_was_given_before_it() {
 }
 
 #[test]
-fn changes_of_one_topic_touch_each_other_and_those_of_others_do_not() {
+fn changes_conflict_only_within_the_same_topic() {
     let mut state = State::default();
     apply(&mut state, 0, topic(7, 2));
     let Entry::Records { records: one, .. } = topic(7, 1) else { unreachable!() };
@@ -99,7 +99,8 @@ fn changes_of_one_topic_touch_each_other_and_those_of_others_do_not() {
     assert!(one.is_disjoint(&other) && !one.is_disjoint(&removal));
 }
 
-/// Lets all members hand over until none wants to; the load of each, and how many it leads.
+/// Runs handovers until no broker has any to make. Returns the load and the partition count of each
+/// broker.
 fn balanced(members: NodeId, rates: &[u64]) -> Vec<(u64, u64)> {
     let mut state = State::default();
     apply(&mut state, 0, member(1));
@@ -130,11 +131,11 @@ fn balanced(members: NodeId, rates: &[u64]) -> Vec<(u64, u64)> {
             return (1..=members).map(of).collect();
         }
     }
-    panic!("partitions move for ever");
+    panic!("balancing did not converge");
 }
 
 #[test]
-fn idle_members_come_to_lead_as_many_partitions_each() {
+fn idle_brokers_converge_to_equal_partition_counts() {
     for partitions in 0..12 {
         let leads = balanced(3, &[0; 12][..partitions]).into_iter().map(|(_, leads)| leads);
         assert!(leads.clone().max().unwrap() - leads.min().unwrap() <= 1, "{partitions}");
@@ -142,14 +143,14 @@ fn idle_members_come_to_lead_as_many_partitions_each() {
 }
 
 #[test]
-fn busy_partitions_are_spread_by_their_load_and_idle_ones_make_up_the_count() {
+fn busy_partitions_balance_load_and_idle_partitions_balance_count() {
     let rates = [4_000, 1_000, 1_000, 1_000, 1_000, 0, 0, 0];
     assert_eq!(balanced(2, &rates), [(4_000, 4); 2]);
 }
 
 proptest! {
     #[test]
-    fn partitions_come_to_rest_whatever_their_load(
+    fn balancing_converges_for_any_load(
         members in 1..6,
         rates in prop::collection::vec(prop_oneof![0..2_u64, 0..300_u64, 0..50_000_u64], 0..40),
     ) {
@@ -159,7 +160,7 @@ proptest! {
 }
 
 #[test]
-fn somebody_is_always_left_to_lead() {
+fn at_least_one_broker_is_never_isolated() {
     let mut state = State::default();
     for node in [1, 2] {
         apply(&mut state, 0, member(node));

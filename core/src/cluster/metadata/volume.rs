@@ -1,7 +1,8 @@
-//! Volumes: a run of the metadata's objects once more as one, so that a start has few to read.
+//! Bundles: copies of consecutive metadata objects in a single object, so that startup needs few
+//! reads.
 //!
-//! They say nothing that the chain does not. Whoever has read the objects of a volume may write it, and
-//! all write the same.
+//! A bundle holds nothing that the chain does not. Any broker that has read its objects may write
+//! it, and all brokers write the same bytes. Each object is encoded as:
 //!
 //! ```text
 //! writer u64, length i32, entries
@@ -15,17 +16,17 @@ use crate::cluster::chain::object::{self, Kind, ObjectFault, Stamp};
 use crate::cluster::{BucketOp, Life, keys};
 use crate::codec::Reader;
 
-/// Objects in a volume.
+/// The number of objects in a bundle.
 pub(crate) const OBJECTS: u64 = 128;
 
-/// The volume that the chain's end is in.
+/// The incomplete bundle at the end of the chain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Volume {
     content: BytesMut,
 }
 
 impl Volume {
-    /// Adds the next object; what creates the volume, if that was its last.
+    /// Adds the next object. Returns the PUT of the bundle if the object completes it.
     pub(crate) fn add(&mut self, number: u64, writer: Life, entries: &[u8]) -> Option<BucketOp> {
         self.content.put_u64(writer.0);
         self.content.put_u32(u32::try_from(entries.len()).unwrap_or(u32::MAX));
@@ -39,7 +40,7 @@ impl Volume {
     }
 }
 
-/// The writer and the entries of each object in a volume.
+/// Decodes a bundle into the writer and the entries of each object.
 pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<(Life, Bytes)>, ObjectFault> {
     let (stamp, content) = object::unpack(bytes)?;
     if stamp.kind != Kind::Volume {

@@ -1,7 +1,7 @@
-//! The chain that all members write: reads what others wrote, and adds what this one wishes.
+//! Reads and appends to the metadata chain, which all brokers write.
 //!
-//! Whoever loses the race for a number reads what won, applies it, and tries the next number. So
-//! there is nobody to elect.
+//! A broker that loses the race for an object number reads the winning object, applies it and tries
+//! the next number. No controller election is needed.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -15,22 +15,23 @@ use crate::cluster::metadata::entry::{self, Entry};
 use crate::cluster::{Life, Pause, keys};
 use crate::time::Timestamp;
 
-/// Entries in one object at most.
+/// The maximum number of entries in one object.
 const ENTRIES_MAX: usize = 1_000;
 
-/// A member's side of the chain.
+/// A broker's reader and writer of the metadata chain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metadata {
-    /// What is to be written, and the life it is about, if it is about the writer's own.
+    /// The entries to write. An entry tagged with an incarnation is dropped unless that incarnation
+    /// is the writer.
     wishes: VecDeque<(Option<Life>, Entry)>,
     writing: Option<Writing>,
-    /// An operation is under way.
+    /// Whether an operation is in flight.
     is_busy: bool,
-    /// When to look for what others wrote, or to try again.
+    /// The time of the next poll or retry.
     next_at: Timestamp,
-    /// The chain was read to its end once.
+    /// Whether the chain has been read to its end at least once.
     is_current: bool,
-    /// Somebody has told of an object since the last look began.
+    /// Whether a ping has announced a new object since the last poll started.
     is_told: bool,
     pause: Pause,
 }
@@ -45,24 +46,24 @@ struct Writing {
 /// The next object of the chain.
 #[derive(Clone, Debug)]
 pub(crate) enum Object {
-    /// Ours.
+    /// An object that this broker wrote.
     Own(Life, Vec<Entry>),
-    /// Another's.
+    /// An object that was read from the bucket.
     Others(Bytes),
 }
 
 impl Metadata {
-    /// Whether all that was there when the last operation ended was read.
+    /// Returns whether the chain has been read to its end at least once.
     pub(crate) const fn is_current(&self) -> bool {
         self.is_current
     }
 
-    /// Whether nothing is to be written.
+    /// Returns whether there are no entries to write.
     pub(crate) fn is_idle(&self) -> bool {
         self.wishes.is_empty()
     }
 
-    /// Somebody says that there is more.
+    /// Polls without delay, because another broker has announced a new object.
     pub(crate) fn look_at_once(&mut self) {
         self.is_told = true;
         if self.writing.is_none() {
@@ -70,17 +71,18 @@ impl Metadata {
         }
     }
 
-    /// Adds an entry to what is to be written.
+    /// Queues an entry for writing.
     pub(crate) fn wish(&mut self, entry: Entry) {
         self.wishes.push_back((None, entry));
     }
 
-    /// The same, of an entry that only this life may write.
+    /// Queues an entry that only the given incarnation may write.
     pub(crate) fn wish_as(&mut self, life: Life, entry: Entry) {
         self.wishes.push_back((Some(life), entry));
     }
 
-    /// Takes back what is not to be written any more. What is on its way stays: it may be there.
+    /// Retains only the queued entries that match the predicate. Entries in flight are always kept,
+    /// because they may already be written.
     pub(crate) fn keep(&mut self, mut keeps: impl FnMut(&Entry) -> bool) {
         let on_the_way = self.writing.as_ref().map_or(0, |writing| writing.entries);
         let mut at = 0;
@@ -90,7 +92,7 @@ impl Metadata {
         });
     }
 
-    /// The next operation, for the object of this number.
+    /// Returns the next operation for the object with this number, if one is due.
     pub(crate) fn op(
         &mut self,
         now: Timestamp,
@@ -131,8 +133,8 @@ impl Metadata {
         (!self.is_busy).then(|| if waits { Timestamp::default() } else { self.next_at })
     }
 
-    /// Takes the answer to the last operation: what is to be done next, if it is at once, or the next
-    /// object.
+    /// Handles the result of the last operation. Returns either an operation to perform immediately
+    /// or the next object of the chain, if any.
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
@@ -191,7 +193,7 @@ mod tests {
     const POLL_MS: u64 = 100;
 
     #[test]
-    fn who_loses_the_race_for_a_number_reads_what_won_and_tries_the_next() {
+    fn writer_that_loses_a_race_reads_the_winner_and_retries() {
         let mut chain = Metadata::default();
         let at = Timestamp(1);
         let op = |chain: &mut Metadata, number| chain.op(at, number, Life(2), || 7).unwrap();

@@ -1,7 +1,8 @@
-//! A cluster that begins with logs: they are written as if a member had led them and left.
+//! Creates a cluster from existing logs. The logs are written as if a broker had led them and then
+//! left.
 //!
-//! The first object of the metadata comes last and makes all of it true. What an arrival has written that
-//! never got so far is named by nobody, and leaders delete it.
+//! The first metadata object is written last and commits the upload. Segments left by an incomplete
+//! upload are unreferenced, and the partition leaders delete them.
 
 use alloc::string::String;
 use alloc::vec;
@@ -21,34 +22,36 @@ use crate::meta::records::MetaRecord;
 use crate::store::export::ExportedLog;
 use crate::types::Offset;
 
-/// A piece ends with the batch that makes it so large.
+/// The size at which a remote segment is rolled.
 const PIECE_BYTES: u64 = 32 << 20;
-/// Now, and how long idle producers are remembered: the first leader forgets them, by its own clock.
+/// A current time and producer expiration under which no producer expires. The first leader expires
+/// them by its own clock.
 const FORGETS_NOBODY: (i64, i64) = (0, i64::MAX);
 
-/// The name of the object that a cluster begins with.
+/// Returns the key of a cluster's first metadata object.
 #[must_use]
 pub fn founding_key() -> String {
     keys::metadata(0)
 }
 
-/// The nonce of whoever wrote that object.
+/// Returns the nonce of the writer of the first metadata object.
 #[must_use]
 pub fn founded_by(object: &Bytes) -> Option<u128> {
     object::unpack(object).ok().map(|(stamp, _)| stamp.nonce)
 }
 
-/// Logs that come into a bucket.
+/// An upload of logs into a bucket.
 #[derive(Debug)]
 pub struct Arrival {
     nonce: u128,
-    /// No member ever has it: theirs are numbers of the metadata.
+    /// A synthetic incarnation. It cannot collide with a broker's, which is a metadata object
+    /// number.
     life: Life,
     epoch: i32,
     described: Described,
 }
 
-/// One of them.
+/// One log of an upload.
 #[derive(Debug)]
 pub struct ArrivingLog {
     of: Led,
@@ -56,20 +59,20 @@ pub struct ArrivingLog {
     log_start: Offset,
     log_end: Offset,
     front: Front,
-    /// Those of the next piece, and their bytes.
+    /// The batches of the next segment, and (next field) their size in bytes.
     batches: Vec<StoredBatch>,
     bytes: u64,
 }
 
 impl Arrival {
-    /// An arrival with a number that no other has, of logs that were led at this epoch at most.
+    /// Creates an upload with a unique `nonce`, for logs whose leader epochs are at most `epoch`.
     #[must_use]
     pub fn new(nonce: u128, epoch: i32) -> Self {
         let life = Life(1 << 62 | u64::try_from(nonce >> 66).unwrap_or(0));
         Self { nonce, life, epoch: epoch.max(0), described: Described::default() }
     }
 
-    /// Begins a log.
+    /// Begins the upload of a log.
     #[must_use]
     pub fn begin(&self, log: &ExportedLog) -> ArrivingLog {
         let ExportedLog { id, log_start, log_end, clean_end, .. } = *log;
@@ -78,15 +81,15 @@ impl Arrival {
         ArrivingLog { of, number, log_start, log_end, front, batches: Vec::new(), bytes: 0 }
     }
 
-    /// Ends a log all of whose pieces were cut. Its snapshot knows the producers whose batches were
-    /// deleted, too.
+    /// Finishes a log whose segments have all been cut. `snapshot` is preferred for the producer
+    /// state, because it also covers producers whose batches were deleted.
     pub fn end(&mut self, mut log: ArrivingLog, snapshot: Option<Bytes>) {
         log.front.end = log.log_end;
         log.front.known.producers = snapshot.unwrap_or(log.front.known.producers);
         self.described.put(log.of, log.log_start, &log.front, &[]);
     }
 
-    /// What is to be created last, one after the other.
+    /// Returns the final PUTs, which must be performed in order.
     #[must_use]
     pub fn finish(self, metadata: &KafkaMetadata) -> [BucketOp; 2] {
         let Self { nonce, life, epoch, described } = self;
@@ -112,7 +115,7 @@ impl Arrival {
 }
 
 impl ArrivingLog {
-    /// Takes the next batch; what creates a piece, if one is full.
+    /// Adds the next batch. Returns the PUT of a segment if one is full.
     pub fn add(&mut self, batch: StoredBatch) -> Option<BucketOp> {
         if (self.log_start..self.log_end).contains(&batch.last_offset()) {
             self.bytes += batch.size() as u64;
@@ -121,10 +124,11 @@ impl ArrivingLog {
         if self.bytes >= PIECE_BYTES { self.cut() } else { None }
     }
 
-    /// Ends the piece, as at the end of each segment: retention takes them as a whole.
+    /// Rolls the current remote segment and returns its PUT. Call this at the end of each source
+    /// segment, because retention deletes whole segments.
     pub fn cut(&mut self) -> Option<BucketOp> {
         let (batches, front) = (core::mem::take(&mut self.batches), &mut self.front);
-        // A log may begin in the middle of a batch.
+        // The log start offset may be in the middle of a batch.
         let base = front.end.min(batches.first()?.base_offset());
         let mut filling = Filling::new(self.of, self.number, base);
         batches.iter().for_each(|batch| filling.add(batch));

@@ -1,4 +1,5 @@
-//! All that a bucket holds, read as a member would that is to lead everything. Nothing is written.
+//! Reads the whole content of a bucket, as a broker would that takes over every partition. Nothing
+//! is written.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -17,24 +18,25 @@ use crate::meta::records::MetaRecord;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
-/// Why a bucket's logs cannot be taken out.
+/// The reason why the logs of a bucket cannot be downloaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DepartureError {
-    /// Nobody has served it.
-    #[error("it holds no cluster")]
+    /// No cluster has been created in the bucket.
+    #[error("no cluster metadata found")]
     NoCluster,
-    /// What they acknowledge from now on would be missing.
+    /// Brokers are still in the cluster. Writes that they acknowledge later would be missing from
+    /// the download.
     #[error(
-        "the members {0:?} have not left it: stop them with SIGTERM. One that was killed leaves when it \
-         is started and stopped once more"
+        "brokers {0:?} have not left the cluster: stop them with SIGTERM; if a broker was killed, \
+         start it and stop it again"
     )]
     Served(Vec<NodeId>),
-    /// Something is damaged, missing, or of a later release.
-    #[error("{key} cannot be used: {reason}")]
+    /// An object is corrupt, missing, or from a later release.
+    #[error("failed to read {key}: {reason}")]
     Unreadable {
-        /// The object.
+        /// The object key.
         key: String,
-        /// Why not.
+        /// The cause.
         reason: String,
     },
 }
@@ -46,38 +48,39 @@ fn unreadable<E: ToString>(key: &str) -> impl Fn(E) -> DepartureError {
 /// A log in a bucket.
 #[derive(Clone, Debug)]
 pub struct DepartingLog {
-    /// Its identity.
+    /// The partition id.
     pub id: PartitionId,
-    /// Its name.
+    /// The topic name and partition index.
     pub topic: TopicPartition,
-    /// The offset of its first record.
+    /// The log start offset.
     pub log_start: Offset,
-    /// What reads each of its objects, and the offset behind that one's batches.
+    /// The operation that reads each remote segment, with the segment's end offset.
     pub pieces: Vec<(BucketOp, Offset)>,
-    /// The batches that follow them.
+    /// The batches after the segments.
     pub tail: Vec<StoredBatch>,
-    /// Its producers at its end, as a snapshot; empty when there are none.
+    /// The producer snapshot at the end of the log; empty if there are no producers.
     pub producers: Bytes,
 }
 
-/// What a bucket holds.
+/// The metadata and logs of a bucket.
 #[derive(Clone, Debug)]
 pub struct Departure {
-    /// Topics, settings, rights.
+    /// The topics, configs and ACLs.
     pub metadata: KafkaMetadata,
     /// Every partition.
     pub logs: Vec<DepartingLog>,
-    /// The highest epoch that any was led at.
+    /// The highest leader epoch of any partition.
     pub leader_epoch: i32,
-    /// As long as there is no object of this name nobody has joined since.
+    /// The key of the next metadata object. As long as it does not exist, no broker has joined
+    /// since the read.
     pub next_key: String,
 }
 
 impl Departure {
-    /// Reads a bucket by operations that are performed one after the other.
+    /// Reads a bucket, calling `perform` for one operation at a time.
     ///
     /// # Errors
-    /// Those of `perform`, and [`DepartureError`].
+    /// Returns the errors of `perform`, and [`DepartureError`].
     pub fn read<E: From<DepartureError>>(
         perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<Self, E> {
@@ -91,17 +94,17 @@ impl Departure {
         let all = state.partitions().iter();
         let mut takeover =
             Takeover::new(all.map(|(id, it)| ((*id, it.epoch), it.before.clone())).collect());
-        // Time stands still, so nothing is tried again: no newer checkpoint is to come.
+        // The clock never advances, so nothing is retried. No newer checkpoint can appear.
         let now = Timestamp::default();
         while let Some((part, op)) = takeover.op(now) {
             let key = String::from(op.key());
             takeover.answered(now, part, perform(op)?).map_err(unreadable(&key))?;
             if takeover.next_timeout() > Some(now) {
-                return Err(unreadable(&key)("it is missing").into());
+                return Err(unreadable(&key)("the object does not exist").into());
             }
         }
         let logs = takeover.take().into_iter().map(|((id, _), image)| {
-            let name = state.topic(id.topic_id).expect("each partition is of a topic");
+            let name = state.topic(id.topic_id).expect("every partition belongs to a topic");
             let Image { log_start, front, tail, .. } = image;
             let pieces = front.pieces.iter().filter(|piece| piece.end > log_start);
             DepartingLog {
@@ -151,7 +154,7 @@ fn read_metadata<E: From<DepartureError>>(
     }
 }
 
-/// What a broker that is alone has to know of news.
+/// Converts a metadata change into the records that a standalone broker needs.
 fn records_of(news: News) -> Vec<Bytes> {
     match news {
         News::Records { records, .. } => records,

@@ -1,5 +1,5 @@
-//! The logs of a broker that was alone into a bucket, and those of a bucket out again. Nobody serves
-//! either meanwhile.
+//! Offline migration of a standalone broker's logs into a bucket, and of a bucket's logs back out.
+//! No broker may be serving the data during a migration.
 
 mod arrival;
 mod departure;

@@ -1,29 +1,29 @@
-//! Readers and writers of the primitive fields that Kafka's persisted record schemas are made of.
+//! Encoding and decoding of the primitive types in Kafka's persisted record schemas.
 //!
-//! Owns no schema: `group::records` and `meta::records` put these together. Everything read is
-//! bounded by the bytes that are there; nothing panics on damaged bytes.
+//! The schemas themselves are defined in `group::records` and `meta::records`. Every read is
+//! bounded by the remaining input, and corrupt input never causes a panic.
 
 use alloc::vec::Vec;
 
 use bytes::{BufMut, BytesMut};
 
-/// Why a persisted record could not be read.
+/// An error decoding a persisted record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RecordFault {
-    /// The bytes end within a field.
-    #[error("the record ends within a field")]
+    /// The input ends in the middle of a field.
+    #[error("record is truncated")]
     Truncated,
-    /// A length is negative or larger than what is there.
-    #[error("the record claims an impossible length")]
+    /// A length is negative or exceeds the remaining input.
+    #[error("record contains an invalid length")]
     BadLength,
     /// A string is not UTF-8.
-    #[error("the record holds a string that is not UTF-8")]
+    #[error("record contains a string that is not valid UTF-8")]
     NotUtf8,
-    /// A null where the schema has none.
-    #[error("the record holds a null where none may be")]
+    /// A non-nullable field is null.
+    #[error("record contains null in a non-nullable field")]
     UnexpectedNull,
-    /// A version that this release does not know.
-    #[error("the record has the unknown version {0}")]
+    /// The record version is not supported by this release.
+    #[error("unknown record version {0}")]
     UnknownVersion(i32),
 }
 
@@ -38,12 +38,12 @@ impl<'a> Reader<'a> {
         Self { rest: bytes }
     }
 
-    /// Whether nothing is left.
+    /// Returns whether all input has been consumed.
     pub(crate) const fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
-    /// The next `length` bytes.
+    /// Reads the next `length` bytes.
     pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], RecordFault> {
         let (head, rest) = self.rest.split_at_checked(length).ok_or(RecordFault::Truncated)?;
         self.rest = rest;
@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
         self.array().map(u128::from_be_bytes)
     }
 
-    /// An unsigned varint of at most five bytes.
+    /// Reads an unsigned varint of at most five bytes.
     pub(crate) fn uvarint(&mut self) -> Result<u32, RecordFault> {
         let mut value = 0_u32;
         for shift in (0..32).step_by(7) {
@@ -104,13 +104,13 @@ impl<'a> Reader<'a> {
         core::str::from_utf8(self.take(length)?).map_err(|_| RecordFault::NotUtf8)
     }
 
-    /// A string with a two byte length.
+    /// Reads a string with a two-byte length prefix.
     pub(crate) fn string(&mut self) -> Result<&'a str, RecordFault> {
         let length = usize::try_from(self.i16()?).map_err(|_| RecordFault::BadLength)?;
         self.text(length)
     }
 
-    /// A string with a two byte length, -1 for null.
+    /// Reads a string with a two-byte length prefix, where -1 means null.
     pub(crate) fn nullable_string(&mut self) -> Result<Option<&'a str>, RecordFault> {
         match self.i16()? {
             -1 => Ok(None),
@@ -131,7 +131,7 @@ impl<'a> Reader<'a> {
         self.compact_nullable_string()?.ok_or(RecordFault::UnexpectedNull)
     }
 
-    /// Reads a compact array, one item at a time, so that no claimed length is ever reserved.
+    /// Reads a compact array one item at a time, without preallocating for the untrusted length.
     pub(crate) fn compact_array<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, RecordFault>,
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         (0..length).map(|_| item(self)).collect()
     }
 
-    /// Reads a tagged section, handing each tag and its bytes to `field`.
+    /// Reads the tagged fields, calling `field` with each tag and its bytes.
     pub(crate) fn tagged(
         &mut self,
         mut field: impl FnMut(u32, Reader<'a>) -> Result<(), RecordFault>,
@@ -166,10 +166,10 @@ pub(crate) fn put_uvarint(out: &mut BytesMut, mut value: u32) {
     out.put_u8(value as u8);
 }
 
-/// Writes a length as the compact forms do: one more than it is.
+/// Writes a length in the compact encoding: the length plus one.
 pub(crate) fn put_compact_length(out: &mut BytesMut, length: usize) {
     let length = u32::try_from(length).ok().and_then(|length| length.checked_add(1));
-    put_uvarint(out, length.expect("nothing that is kept in a record is as large as 4 GiB"));
+    put_uvarint(out, length.expect("record fields are smaller than 4 GiB"));
 }
 
 /// Writes a compact string.
@@ -189,15 +189,16 @@ pub(crate) fn put_compact_nullable_string(out: &mut BytesMut, text: Option<&str>
 /// Longest string that [`put_string`] can write, in bytes.
 pub(crate) const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Writes a string with a two byte length; the caller has checked [`STRING_BYTES_MAX`].
+/// Writes a string with a two-byte length prefix. The caller must have checked its length against
+/// [`STRING_BYTES_MAX`].
 pub(crate) fn put_string(out: &mut BytesMut, text: &str) {
-    let length = i16::try_from(text.len()).expect("checked against STRING_BYTES_MAX before");
+    let length = i16::try_from(text.len()).expect("length was checked against STRING_BYTES_MAX");
     out.put_i16(length);
     out.put_slice(text.as_bytes());
 }
 
-/// A decimal between 0 and 1 in millionths, without floats; further digits are cut off. As in Java
-/// it may have a sign, an exponent (`5e-1`) and a letter for its type.
+/// Parses a decimal between 0 and 1 into millionths without using floats, truncating further
+/// digits. As in Java, it may have a sign, an exponent (`5e-1`) and a type suffix.
 pub(crate) fn parts_per_million(text: &str) -> Option<u32> {
     let text = text.strip_prefix('+').unwrap_or(text);
     let text = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
@@ -230,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ratio_is_read_in_each_form_that_java_has_for_it() {
+    fn ratio_is_parsed_in_every_java_format() {
         for (text, ppm) in [
             ("0.5", Some(500_000)),
             ("5e-1", Some(500_000)),
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn varints_survive_a_round_trip_and_too_long_ones_are_refused() {
+    fn varints_round_trip_and_overlong_varints_are_rejected() {
         for value in [0, 1, 127, 128, 300, u32::MAX] {
             let mut out = BytesMut::new();
             put_uvarint(&mut out, value);
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claimed_array_length_is_never_reserved() {
+    fn oversized_array_length_is_rejected_without_allocating() {
         let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
         assert_eq!(Reader::new(&claim).compact_array(Reader::i8), Err(RecordFault::BadLength));
     }

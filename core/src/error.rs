@@ -1,4 +1,4 @@
-//! Kafka's error codes. What each error of the machines means in them is one table:
+//! Kafka's error codes. The mapping from the state machines' errors to these codes is in
 //! `error_codes.rs`.
 
 pub use kacrab_protocol::generated::ErrorCode;

@@ -1,7 +1,7 @@
-//! What each machine's errors are in Kafka's codes: the one table of it.
+//! Maps the errors of the state machines to Kafka error codes.
 //!
-//! Every machine has its own error enum beside it. Here each is turned into the code that Apache
-//! Kafka 4.4.0 answers for it.
+//! Each state machine defines its own error enum. This module converts each error to the code that
+//! Apache Kafka 4.4.0 returns for it.
 
 use crate::batch::{BatchFault, FaultReason};
 use crate::error::ErrorCode;
@@ -18,13 +18,13 @@ impl From<&BatchFault> for ErrorCode {
             | FaultReason::DamagedSecond
             | FaultReason::TooShort(_)
             | FaultReason::Crc => Self::CorruptMessage,
-            // Kafka meets these as exceptions that no rule foresaw and answers
-            // UNKNOWN_SERVER_ERROR; what a client sent is the client's error.
+            // Kafka hits an unexpected exception here and returns UNKNOWN_SERVER_ERROR. Malformed
+            // input is a client error, so Verdict reports it as one.
             FaultReason::LengthOverflow(_) => Self::CorruptMessage,
             FaultReason::UnknownCodec(_) | FaultReason::ZstdTooOld => {
                 Self::UnsupportedCompressionType
             }
-            // Smaller batches would do.
+            // The client can succeed by sending smaller batches.
             FaultReason::DecompressedTooLarge => Self::MessageTooLarge,
             FaultReason::Undecodable => Self::InvalidRecord,
             _ => Self::InvalidRecord,
@@ -49,7 +49,7 @@ impl From<&AppendError> for ErrorCode {
             AppendError::CoordinatorFenced { .. } => Self::TransactionCoordinatorFenced,
             AppendError::Recompression => Self::CorruptMessage,
             AppendError::OffsetsExhausted => Self::KafkaStorageError,
-            // As Kafka, whose marker cannot be built then.
+            // Matches Kafka, which fails to build the marker in this case.
             AppendError::MarkerOfNobody { .. } => Self::UnknownServerError,
         }
     }
@@ -116,8 +116,8 @@ impl From<&GroupError> for ErrorCode {
     }
 }
 
-/// What a client of the group coordinator sees of a failed verification or append
-/// (Kafka's `CoordinatorOperationExceptionHelper`).
+/// Maps the error of a failed verification or append to the code returned to a client of the group
+/// coordinator (Kafka's `CoordinatorOperationExceptionHelper`).
 fn offsets_write_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::NetworkException => ErrorCode::CoordinatorLoadInProgress,

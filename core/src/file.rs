@@ -1,4 +1,4 @@
-//! Files of the data directory by name, and stretches of them.
+//! Paths in the data directory, file regions and remote files.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -6,24 +6,25 @@ use core::fmt;
 
 use crate::types::Offset;
 
-/// A file's path below the data directory, parts separated by `/`.
+/// A `/`-separated path relative to the data directory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FilePath(Arc<str>);
 
 impl FilePath {
-    /// The path as text.
+    /// Returns the path as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The folder the file is in; "" for one at the top.
+    /// Returns the parent directory, or "" for a top-level file.
     #[must_use]
     pub fn parent(&self) -> &str {
         self.0.rsplit_once('/').map_or("", |(folder, _)| folder)
     }
 
-    /// Whether this folder is the one the file is in; "" for the top.
+    /// Returns whether the file is directly in the given directory. "" is the data directory
+    /// itself.
     #[must_use]
     pub fn is_in(&self, folder: &str) -> bool {
         let within = match folder {
@@ -33,14 +34,14 @@ impl FilePath {
         within.is_some_and(|name| !name.as_bytes().contains(&b'/'))
     }
 
-    /// The file's name in its folder.
+    /// Returns the file name without its directory.
     #[must_use]
     pub fn name(&self) -> &str {
         self.0.rsplit_once('/').map_or(&self.0, |(_, name)| name)
     }
 }
 
-/// Ordered as its text is, so that a map of paths can be asked with text.
+/// Paths are ordered like strings, so a map keyed by path can be queried with a `&str`.
 impl core::borrow::Borrow<str> for FilePath {
     fn borrow(&self) -> &str {
         &self.0
@@ -71,33 +72,33 @@ impl fmt::Debug for FilePath {
     }
 }
 
-/// Bytes of a file that belong to an answer and were left there.
+/// A range of a file that is part of a response and was not read into memory.
 ///
-/// They are there when the answer leaves the node, until the node is given its next input; and for
-/// as long as whoever opened the file by then keeps it open.
+/// The bytes are valid from when the node emits the response until it receives its next input. If
+/// the driver opens the file by then, they stay valid for as long as it keeps the file open.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FileRun {
     /// The file.
     pub path: FilePath,
-    /// Where they begin in it.
+    /// The start position in the file.
     pub position: u64,
-    /// How many they are.
+    /// The length in bytes.
     pub length: u64,
 }
 
-/// A file of whole batches.
+/// A file of complete batches that is stored remotely, in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Elsewhere {
-    /// No record in it is below.
+    /// A lower bound on the offsets of its records.
     pub base: Offset,
-    /// The offset behind its last batch.
+    /// The offset after its last batch.
     pub end: Offset,
-    /// How many bytes of it are batches.
+    /// The total size of its batches in bytes.
     pub bytes: u64,
     /// Largest record timestamp in ms, -1 when there is none.
     pub max_timestamp: i64,
-    /// Last offset of the first batch that has it.
+    /// The last offset of the first batch with that timestamp.
     pub max_timestamp_offset: Offset,
-    /// What a read of the data directory is told to read.
+    /// The path that a file operation uses to read it.
     pub path: FilePath,
 }

@@ -1,10 +1,10 @@
-//! Where ids come from (of topics, members, sessions): a counter hashed with the driver's entropy, so that the core draws
-//! no random number and no two lives of a node draw the same ids.
+//! Generates topic, member and session ids by hashing a counter with entropy from the driver. The
+//! core therefore needs no random numbers, and each run of a node generates different ids.
 
 use crate::types::TopicId;
 
-/// Draws 128 bit ids that look like Kafka's: version 4 UUIDs, never reserved, and never with a
-/// `-` at the front of their base64 form.
+/// A generator of 128-bit ids in Kafka's format: version 4 UUIDs that are not reserved and whose
+/// base64 form does not start with `-`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct IdSource {
     entropy: u128,
@@ -12,17 +12,17 @@ pub struct IdSource {
 }
 
 impl IdSource {
-    /// A source of the given entropy, which differs in each life of a node.
+    /// Creates a generator from `entropy`, which must differ for each run of a node.
     #[must_use]
     pub const fn new(entropy: u128) -> Self {
         Self { entropy, drawn: 0 }
     }
 
-    /// The next id. A version 4 UUID is never one of the reserved ids (0 and 1).
+    /// Returns the next id. A version 4 UUID is never one of the reserved ids (0 and 1).
     pub fn next_id(&mut self) -> TopicId {
         loop {
             let id = self.draw();
-            // 62, the digit `-` of URL safe base64: tools would take the id for an option.
+            // 62 is `-` in URL-safe base64. Command-line tools would parse such an id as an option.
             if id >> 122 != 62 {
                 return TopicId(id);
             }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_distinct_version_4_uuids_that_no_tool_takes_for_an_option() {
+    fn ids_are_unique_v4_uuids_without_leading_dash() {
         let mut seen = BTreeSet::new();
         for entropy in 0..20 {
             let mut ids = IdSource::new(entropy);

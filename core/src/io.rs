@@ -1,9 +1,9 @@
-//! What goes into a node and what comes out of it.
+//! The inputs and outputs of a node.
 //!
-//! [`Input`] and [`Output`] are the whole contract between the core and whoever drives it. A file
-//! operation is an [`Output::File`] with a [`Ticket`]; its result comes back as
-//! [`Input::FileDone`] with the same ticket. The driver keeps the order of operations within a
-//! [`Lane`]; across lanes there is none.
+//! [`Input`] and [`Output`] are the entire interface between the core and its driver. A file
+//! operation is an [`Output::File`] with a [`Ticket`], and its result is an [`Input::FileDone`]
+//! with the same ticket. The driver preserves the order of operations within a [`Lane`], but not
+//! across queues.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -17,248 +17,252 @@ use crate::cluster::{ClusterInput, ClusterOutput};
 pub use crate::file::{Elsewhere, FilePath, FileRun};
 use crate::wire::{Request, Response};
 
-/// A client's connection, numbered by the driver and never reused in one life of a node.
+/// The id of a client connection, assigned by the driver and unique within one run of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u64);
 
-/// One request, numbered by the driver and never reused in one life of a node.
+/// The id of a request, assigned by the driver and unique within one run of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// One file operation, numbered by the core.
+/// The id of a file operation or job, assigned by the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What the driver tells a node.
+/// An event that the driver passes to a node.
 #[expect(
     clippy::large_enum_variant,
-    reason = "a request is the common input; a box would be an allocation for each"
+    reason = "requests are the most common input, and boxing would allocate for each one"
 )]
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The node may read its files and begin. The first input of every life, once.
+    /// Starts the node, which then reads its files. Sent once, as the first input of every run.
     Start,
-    /// A request was read, decoded and its record batches were screened.
+    /// A request that has been read and decoded, and whose record batches have been validated.
     Request {
-        /// Names the request in its one answer.
+        /// The id that correlates the request with its response.
         id: RequestId,
-        /// Where it came from.
+        /// The connection it arrived on.
         conn: ConnId,
-        /// The version its answer is to be encoded in.
+        /// The API version to encode the response in.
         version: i16,
-        /// The client id of its header, "" when there was none.
+        /// The client id from the request header, or "" if there was none.
         client_id: Arc<str>,
-        /// What is asked.
+        /// The request body.
         request: Request,
     },
-    /// A connection was accepted. A driver that does not say so leaves hosts unknown.
+    /// A connection was accepted. If the driver does not send this, the client's host is unknown.
     ConnectionOpened {
         /// The connection.
         conn: ConnId,
-        /// Where it comes from, as Kafka writes it: `/127.0.0.1`.
+        /// The client's address in Kafka's format: `/127.0.0.1`.
         host: Arc<str>,
     },
-    /// A client has logged in on a connection, or again. A driver that does not say so leaves it
-    /// [anonymous](Principal::anonymous).
+    /// A client authenticated or re-authenticated on a connection. If the driver does not send
+    /// this, the connection stays [anonymous](Principal::anonymous).
     LoggedIn {
         /// The connection.
         conn: ConnId,
-        /// Who it is.
+        /// The authenticated principal.
         principal: Principal,
     },
-    /// A connection is gone; what it still waits for need not be answered.
+    /// A connection was closed. Its pending requests no longer need a response.
     ConnectionClosed {
         /// The connection.
         conn: ConnId,
     },
-    /// A file operation ended.
+    /// A file operation completed.
     FileDone {
         /// The operation's ticket.
         ticket: Ticket,
-        /// How it ended.
+        /// The operation's result.
         result: FileResult,
     },
-    /// A job ended.
+    /// A job completed.
     JobDone {
         /// The job's ticket.
         ticket: Ticket,
-        /// What [`Job::run`] returned.
+        /// The return value of [`Job::run`].
         done: JobDone,
     },
-    /// A point of time that `next_timeout` named has passed.
+    /// The deadline returned by `next_timeout` has passed.
     Tick,
-    /// News for a member of a cluster.
+    /// An event for a clustered broker.
     Cluster(alloc::boxed::Box<ClusterInput>),
-    /// The node is to stop cleanly: a last checkpoint, then [`Output::Stopped`].
+    /// Starts a clean shutdown: a final checkpoint, then [`Output::Stopped`].
     Stop,
-    /// From now on the markers of decided transactions are kept back, or all that were are written:
-    /// until then a decision is durable, its client is told, and readers see nothing of it. For
-    /// drivers that look for what clients do at that point.
+    /// Starts (`true`) or stops (`false`) holding back the markers of decided transactions.
+    /// Stopping writes all held markers. While they are held, the decision is durable and
+    /// acknowledged to the producer, but not visible to consumers. Drivers use this to test client
+    /// behaviour in that state.
     HoldMarkers(bool),
 }
 
-/// What a node tells its driver.
+/// An action or event that a node passes to its driver.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// The answer to a request. Exactly one of `Respond`, `Silent` and `Disconnect` per request,
-    /// unless its connection closed first.
+    /// The response to a request. Each request gets exactly one of `Respond`, `Silent` and
+    /// `Disconnect`, unless its connection closes first.
     Respond {
         /// The request.
         id: RequestId,
-        /// Its answer.
+        /// The response.
         response: Response,
     },
-    /// The request is done and, by its protocol, has no answer (Produce with acks=0).
+    /// The request is complete and the protocol defines no response for it (Produce with acks=0).
     Silent {
         /// The request.
         id: RequestId,
     },
-    /// The request is done and its connection is to be closed without an answer.
+    /// The request is complete and its connection must be closed without a response.
     Disconnect {
         /// The request.
         id: RequestId,
-        /// For the driver's log: why.
+        /// The reason, for the driver's log.
         reason: &'static str,
     },
     /// A file operation to perform.
     File {
-        /// Comes back with the result.
+        /// The id to return with the result.
         ticket: Ticket,
-        /// What to do.
+        /// The operation.
         op: FileOp,
     },
-    /// What a member of a cluster asks for; a sole node never does.
+    /// An output of a clustered broker. A standalone node never emits this.
     Cluster(ClusterOutput),
-    /// Work to be done beside the node: [`Job::run`] on any thread, its result as
+    /// Background work. The driver calls [`Job::run`] on any thread and returns the result as
     /// [`Input::JobDone`].
     Job {
-        /// Comes back with the result.
+        /// The id to return with the result.
         ticket: Ticket,
-        /// What to do.
+        /// The job.
         job: Job,
     },
-    /// The node serves requests from here on; before, they are answered as loading.
+    /// The node is ready to serve requests. Until then it responds as a broker that is still
+    /// loading.
     Ready,
-    /// The node is in a state it must not go on from (a failed sync, a damaged log it cannot
-    /// serve). It keeps answering with errors; the driver logs the reason.
+    /// The node hit a fatal error, such as a failed sync or a corrupt log that it cannot serve. It
+    /// keeps responding with errors, and the driver logs the reason.
     Fault {
-        /// What happened, for people.
+        /// A human-readable description of the error.
         reason: String,
     },
-    /// The last checkpoint is durable; the node wants no further input.
+    /// The final checkpoint is durable. The driver must send no further input.
     Stopped,
 }
 
-/// The queue a file operation goes through. Operations of one lane run one after the other, in
-/// the order they came out; lanes run beside each other, so that an fsync of the journal holds up
-/// no read.
+/// The I/O queue of a file operation. Operations in one queue run sequentially, in the order they
+/// were emitted. Queues run concurrently, so a journal fsync does not block reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Appends to the journal.
     Journal,
-    /// Segments, indexes, snapshots, checkpoints, and everything during recovery.
+    /// Segments, indexes, snapshots, checkpoints, and all I/O during recovery.
     Data,
-    /// Syncs other than those of the journal's writes: they may take long, and hold up no read.
+    /// Syncs other than those of journal writes. They can be slow and must not block reads.
     Sync,
 }
 
 /// One operation on the data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FileOp {
-    /// The names in a folder; [`FileOutcome::Names`], sorted. An absent folder has none.
+    /// Lists a directory. Returns sorted [`FileOutcome::Names`], which is empty if the directory
+    /// does not exist.
     List {
-        /// The folder, "" for the data directory itself.
+        /// The directory, or "" for the data directory itself.
         folder: FilePath,
     },
-    /// The length of a file; [`FileOutcome::Length`], `None` when absent.
+    /// Gets the length of a file. Returns [`FileOutcome::Length`], with `None` if the file does not
+    /// exist.
     Length {
         /// The file.
         path: FilePath,
     },
-    /// Bytes of a file; [`FileOutcome::Bytes`], fewer than asked only at the file's end.
+    /// Reads from a file. Returns [`FileOutcome::Bytes`], which is shorter than requested only at
+    /// the end of the file.
     Read {
         /// The file.
         path: FilePath,
-        /// Where to begin.
+        /// The position to read from.
         position: u64,
-        /// How many bytes at most.
+        /// The maximum number of bytes to read.
         length: u32,
     },
-    /// Writes bytes, creating the file when absent. Durable only after a sync of the file, and,
-    /// for a new file, of its folder.
+    /// Writes to a file, creating it if necessary. The data is durable only after the file is
+    /// synced and, for a new file, its directory too.
     Write {
         /// The file.
         path: FilePath,
-        /// Where to begin.
+        /// The position to write at.
         position: u64,
-        /// What to write, one after the other.
+        /// The buffers to write, in order.
         data: Vec<Bytes>,
-        /// Whether an `fdatasync` follows before the operation counts as done.
+        /// Whether the operation includes an `fdatasync` after the write.
         sync: bool,
-        /// The queue to go through.
+        /// The I/O queue to use.
         lane: Lane,
     },
-    /// Makes what was written to a file durable.
+    /// Makes all previous writes to a file durable.
     Sync {
         /// The file.
         path: FilePath,
     },
-    /// Makes creations, renames and removals in a folder durable.
+    /// Makes file creations, renames and removals in a directory durable.
     SyncFolder {
-        /// The folder, "" for the data directory itself.
+        /// The directory, or "" for the data directory itself.
         folder: FilePath,
     },
-    /// Makes durable what was written to these files and what happened to the names in these
-    /// folders, up to when the operation came out. It may cover more, and a file that is absent
-    /// is no error. Where it fails everything is suspect that was to be made durable.
+    /// Syncs the given files and directories, covering all changes made before the operation was
+    /// emitted. The driver may sync more than that, and a missing file is not an error. If the
+    /// operation fails, none of the changes can be assumed durable.
     SyncAll {
         /// The files.
         files: Vec<FilePath>,
-        /// The folders, "" for the data directory itself.
+        /// The directories, with "" for the data directory itself.
         folders: Vec<FilePath>,
     },
-    /// Cuts a file, or extends it with zeros.
+    /// Truncates a file, or extends it with zeros.
     Truncate {
         /// The file.
         path: FilePath,
         /// Its new length in bytes.
         length: u64,
     },
-    /// Reserves space so that later writes below `length` need no new blocks; the new bytes
-    /// read as zeros. Creates the file when absent.
+    /// Preallocates space so that later writes below `length` need no new blocks. The new bytes
+    /// read as zeros. Creates the file if necessary.
     Allocate {
         /// The file.
         path: FilePath,
         /// Its new length in bytes.
         length: u64,
     },
-    /// Renames a file, replacing the target; or a folder with all that is in it, to a name that is
-    /// free.
+    /// Renames a file, replacing the target, or renames a directory to a name that does not exist
+    /// yet.
     Rename {
         /// The old path.
         source: FilePath,
         /// The new path.
         target: FilePath,
     },
-    /// Removes a file; one that is absent is no error.
+    /// Removes a file. Succeeds if the file does not exist.
     Remove {
         /// The file.
         path: FilePath,
     },
-    /// Creates a folder; one that exists is no error.
+    /// Creates a directory. Succeeds if it already exists.
     CreateFolder {
-        /// The folder.
+        /// The directory.
         folder: FilePath,
     },
-    /// Removes a folder with the files in it; one that is absent is no error.
+    /// Removes a directory and the files in it. Succeeds if it does not exist.
     RemoveFolder {
-        /// The folder.
+        /// The directory.
         folder: FilePath,
     },
 }
 
 impl FileOp {
-    /// The queue this operation goes through.
+    /// Returns the I/O queue of this operation.
     #[must_use]
     pub const fn lane(&self) -> Lane {
         match self {
@@ -268,7 +272,7 @@ impl FileOp {
         }
     }
 
-    /// All that [`FileOp::name`] says.
+    /// All names that [`FileOp::name`] can return.
     pub const NAMES: [&'static str; 14] = [
         "List",
         "Length",
@@ -286,7 +290,7 @@ impl FileOp {
         "RemoveFolder",
     ];
 
-    /// What it is called in scenarios and traces.
+    /// Returns the operation's name as used in scenarios and traces.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -307,7 +311,7 @@ impl FileOp {
         }
     }
 
-    /// The path that it is about; "" when it is about many.
+    /// Returns the path that the operation applies to, or "" if it applies to several.
     #[must_use]
     pub fn path(&self) -> &str {
         match self {
@@ -328,33 +332,33 @@ impl FileOp {
     }
 }
 
-/// What a successful file operation brings back.
+/// The output of a successful file operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FileOutcome {
-    /// Nothing but success.
+    /// Success, with no data.
     Done,
-    /// The sorted names of [`FileOp::List`].
+    /// The sorted names returned by [`FileOp::List`].
     Names(Vec<String>),
-    /// The length of [`FileOp::Length`].
+    /// The length returned by [`FileOp::Length`].
     Length(Option<u64>),
-    /// The bytes of [`FileOp::Read`].
+    /// The bytes returned by [`FileOp::Read`].
     Bytes(Bytes),
 }
 
-/// Why a file operation failed.
+/// The error of a failed file operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum FileError {
-    /// There is no such file.
+    /// The file does not exist.
     #[error("no such file")]
     NotFound,
-    /// The disk is full. A write may have been done in part.
+    /// The disk is full. A write may have partially completed.
     #[error("no space left on the device")]
     NoSpace,
-    /// The device or the file system failed. A write may have been done in part; what a failed
-    /// sync was to make durable is lost for good.
+    /// The device or the file system failed. A write may have partially completed. After a failed
+    /// sync, the unsynced data is permanently lost.
     #[error("input/output error")]
     Io,
 }
 
-/// How a file operation ended.
+/// The result of a file operation.
 pub type FileResult = Result<FileOutcome, FileError>;

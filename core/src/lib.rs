@@ -1,27 +1,29 @@
-//! The state machines of Verdict, and everything they decide.
+//! The sans-IO state machines that make up a Verdict broker.
 //!
-//! A [`node::Node`] is a broker without clocks, threads, sockets or files. Its driver owns those,
+//! A [`node::Node`] is a broker without clocks, threads, sockets or files. Its driver owns those
 //! and runs this loop:
 //!
-//! 1. wait for something to happen: a request, a finished file operation, a timer;
+//! 1. wait for an event: a request, a completed file operation or a timer;
 //! 2. `node.handle(now, input)`;
-//! 3. `while let Some(output) = node.poll_output(now) { … }`: send answers, queue file operations;
-//! 4. sleep at most until `node.next_timeout()`, then go to 1 (with [`io::Input::Tick`] when the
-//!    timer was what happened).
+//! 3. `while let Some(output) = node.poll_output(now) { … }`: send responses, queue file
+//!    operations;
+//! 4. sleep until `node.next_timeout()` at the latest, then go to 1 (with [`io::Input::Tick`] if
+//!    the timer expired).
 //!
-//! # The laws
+//! # Invariants
 //!
-//! * **Drained before the next input.** Calling `handle` while outputs are pending is a bug of the
-//!   driver, and panics in debug builds.
-//! * **Pure.** The same inputs at the same times give the same outputs. Nothing in here reads a
-//!   clock, draws a random number, starts a thread, or iterates in an order that an address or a
-//!   hash seed decides.
-//! * **Nothing is true before it is durable.** A fact is a record in a partition's log; an answer
-//!   leaves when what it promises is persisted; a failed write takes back what was not.
-//! * **A turn is atomic.** The appends of one turn (one input, or one message between machines)
-//!   are one frame of the journal: after a crash the durable state is a prefix of turns.
-//! * **Nothing from outside can panic it.** Bad input is an error with a Kafka code or a closed
-//!   connection. A panic is a broken invariant and names its rule.
+//! * **Outputs are drained before the next input.** Calling `handle` while outputs are pending is a
+//!   driver bug and panics in debug builds.
+//! * **The core is deterministic.** The same inputs at the same times produce the same outputs.
+//!   This crate never reads a clock, generates a random number, starts a thread, or iterates in an
+//!   order that depends on an address or a hash seed.
+//! * **State changes take effect only once they are durable.** Every change is a record in a
+//!   partition's log. A response is sent only after the changes it acknowledges are persisted, and
+//!   a failed write rolls back the unpersisted changes.
+//! * **A turn is atomic.** The appends of one turn (one input, or one message between state
+//!   machines) form one journal frame. After a crash, the durable state is a prefix of the turns.
+//! * **External input cannot cause a panic.** Bad input results in a Kafka error code or a closed
+//!   connection. A panic indicates a broken invariant, and its message names that invariant.
 
 #![no_std]
 #![forbid(unsafe_code)]

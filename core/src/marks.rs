@@ -1,13 +1,14 @@
-//! Coverage marks: names for the rare lines of the core.
+//! Coverage marks: names for rarely executed code paths in the core.
 //!
-//! A mark says that a line ran. It is a `tracing` event of target [`TARGET`], so the core keeps
-//! no global state: the simulator counts marks through a subscriber, a scenario names the mark it
-//! must hit, and everybody else pays one disabled call site. A mark that no run hits is an alarm.
+//! A mark records that a line ran. It is a `tracing` event with target [`TARGET`], so the core
+//! keeps no global state. The simulator counts marks with a subscriber, and a scenario names the
+//! mark it must hit. Without a subscriber, a mark costs one disabled call site. A mark that no run
+//! hits indicates a gap in coverage.
 
 /// The `tracing` target of every mark.
 pub const TARGET: &str = "verdict::mark";
 
-/// Says that the line of this [`Mark`] ran.
+/// Records that the given [`Mark`] was hit.
 #[macro_export]
 macro_rules! mark {
     ($name:ident) => {
@@ -27,10 +28,10 @@ macro_rules! marks {
         pub enum Mark { $($(#[$doc])* $name,)* }
 
         impl Mark {
-            /// All marks, in the order of their discriminants.
+            /// All marks, in discriminant order.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The name that scenarios and reports use.
+            /// Returns the name used in scenarios and reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
@@ -41,430 +42,441 @@ macro_rules! marks {
 
 marks! {
     // access
-    /// A request was refused as a whole for want of a right.
+    /// An entire request was rejected as unauthorized.
     RequestWithoutRight = "access.request.refused",
-    /// A part of a request was refused for want of a right.
+    /// Part of a request was rejected as unauthorized.
     RequestPartWithoutRight = "access.request.part_refused",
-    /// A Fetch lost the right to a topic while it waited, or never had it.
+    /// A Fetch was not authorized for a topic, or lost the permission while it waited.
     FetchWithoutRight = "access.fetch.refused",
-    /// A client was over a quota, and nothing more is taken from it for a while.
+    /// A client exceeded a quota and its connection was muted.
     ClientMuted = "access.client.muted",
     // partition
-    /// A batch was answered from the window of remembered batches.
+    /// A duplicate batch was found among the producer's retained batches.
     DedupHit = "partition.dedup.hit",
-    /// A batch was refused for its sequence.
+    /// A batch was rejected for an out-of-order sequence.
     SequenceOutOfOrder = "partition.sequence.out_of_order",
-    /// On a log that never held a record, a first batch did not begin at 0 (KAFKA-15591).
+    /// A producer's first batch on a log that never held a record did not start at sequence 0
+    /// (KAFKA-15591).
     SequenceOvertookOnNewLog = "partition.sequence.overtook_on_new_log",
-    /// On a log that never held a record, a producer went on where it left off in a deleted one, or
-    /// behind a batch that was refused.
+    /// On a log that never held a record, a producer continued its sequence from a deleted log or
+    /// from a rejected batch.
     SequenceGoesOnInNewLog = "partition.sequence.goes_on_in_new_log",
-    /// A log that never held a record refused a batch for good.
+    /// A log that never held a record rejected a batch with a non-retriable error.
     FirstBatchRefused = "partition.append.first_batch_refused",
-    /// A version 2 producer without remembered batches did not begin at 0.
+    /// A TV2 producer with no retained batches did not start at sequence 0.
     SequenceUnknownTv2 = "partition.sequence.unknown_tv2",
-    /// A batch came before the lower sequence that is still being verified.
+    /// A batch overtook one with a lower sequence that is still being verified.
     SequenceAboveVerified = "partition.sequence.above_verified",
-    /// A batch of a fenced producer was refused.
+    /// A batch from a fenced producer was rejected.
     ProducerEpochBelow = "partition.producer.epoch_below",
-    /// A batch was put into its topic's codec.
+    /// A batch was recompressed with the topic's codec.
     BatchRecompressed = "partition.batch.recompressed",
-    /// A producer's epoch came from a marker that cleaning had emptied.
+    /// A producer's epoch was recovered from a marker that the cleaner had emptied.
     CleanedMarkerReplayed = "partition.producer.cleaned_marker",
-    /// Idle producers were forgotten.
+    /// Idle producers expired.
     ProducerExpired = "partition.producer.expired",
-    /// A batch outside the open transaction of its producer was refused.
+    /// A non-transactional batch was rejected because its producer has an open transaction.
     PlainBatchInTransaction = "partition.txn.plain_batch",
-    /// A transactional batch came without a valid verification.
+    /// A transactional batch arrived without a valid verification guard.
     GuardRefused = "partition.guard.refused",
-    /// A second request joined a verification under way.
+    /// A second request joined an in-flight verification.
     VerificationJoined = "partition.guard.joined",
-    /// A marker ended a verification under way.
+    /// A marker invalidated an in-flight verification.
     VerificationEndedByMarker = "partition.guard.ended_by_marker",
-    /// A marker left alone the verification of the next transaction.
+    /// A marker preserved the verification of the next transaction.
     VerificationKeptByMarker = "partition.guard.kept_by_marker",
-    /// A marker with an epoch below the producer's was refused.
+    /// A marker with an epoch below the producer's was rejected.
     MarkerEpochBelow = "partition.marker.epoch_below",
-    /// A late marker was kept from ending the next transaction (KIP-1228).
+    /// A late marker was prevented from ending the next transaction (KIP-1228).
     MarkerLateForNextTransaction = "partition.marker.late",
-    /// A repeated marker was accepted (KAFKA-19999).
+    /// A retried marker was accepted (KAFKA-19999).
     MarkerRepeated = "partition.marker.repeated",
-    /// A marker of a replaced coordinator was refused.
+    /// A marker from a fenced coordinator was rejected.
     MarkerCoordinatorFenced = "partition.marker.coordinator_fenced",
-    /// A marker ended nothing.
+    /// A marker found no open transaction.
     MarkerWithoutTransaction = "partition.marker.without_transaction",
-    /// Records were refused for their key or timestamp.
+    /// Records were rejected for an invalid key or timestamp.
     RecordsRefused = "partition.records.refused",
-    /// Appends were taken back.
+    /// Appends were rolled back.
     PartitionRolledBack = "partition.rolled_back",
-    /// The newest appends were taken back, and older ones were still in flight.
+    /// The newest appends were rolled back while older ones were still in flight.
     PartitionRolledBackInPart = "partition.rolled_back.in_part",
-    /// A snapshot was taken around appends in flight.
+    /// A snapshot was taken while appends were in flight.
     SnapshotWithAppendsInFlight = "partition.snapshot.in_flight",
     /// Records of an open transaction were deleted.
     OpenTransactionDeleted = "partition.txn.deleted_open",
     // txn
-    /// The decision of a transaction was persisted.
+    /// PrepareCommit or PrepareAbort was persisted.
     TxnPreparePersisted = "txn.prepare.persisted",
-    /// Every marker of a commit is written, and so is CompleteCommit.
+    /// All markers of a commit were written, followed by CompleteCommit.
     TxnCompletedCommit = "txn.complete.commit",
-    /// Every marker of an abort is written, and so is CompleteAbort.
+    /// All markers of an abort were written, followed by CompleteAbort.
     TxnCompletedAbort = "txn.complete.abort",
-    /// Writing Complete* failed and is to be tried again.
+    /// Writing CompleteCommit or CompleteAbort failed and will be retried.
     TxnCompleteRetry = "txn.complete.retry",
-    /// A load found a decided commit and went on with its markers.
+    /// Loading found a transaction in PrepareCommit and resumed writing its markers.
     TxnRecoveryPrepareCommit = "txn.recovery.prepare_commit",
-    /// A load found a decided abort and went on with its markers.
+    /// Loading found a transaction in PrepareAbort and resumed writing its markers.
     TxnRecoveryPrepareAbort = "txn.recovery.prepare_abort",
-    /// A load skipped a record of a kind that is still to come.
+    /// Loading skipped a record with an unknown key version.
     TxnLoadRecordSkipped = "txn.load.record_skipped",
-    /// The timeout sweep's abort was persisted.
+    /// The abort of a timed-out transaction was persisted.
     TxnTimeoutAbort = "txn.timeout.abort",
-    /// A member had an answer from its coordinator's memory confirmed.
+    /// A clustered coordinator rewrote a record to confirm a response based on in-memory state.
     TxnAnswerConfirmed = "txn.answer.confirmed",
-    /// A repeated EndTxn was answered as the first.
+    /// A retried EndTxn got the same response as the original.
     TxnEndRetryAnswered = "txn.end.retry_answered",
     /// EndTxn v5 aborted a transaction that never began.
     TxnEndEmptyAbort = "txn.end.empty_abort",
-    /// A commit came after the coordinator itself had aborted the transaction.
+    /// A commit arrived after the coordinator had aborted the transaction.
     TxnEndCommitAfterTimeout = "txn.end.commit_after_timeout",
-    /// InitProducerId found an open transaction and aborts it.
+    /// InitProducerId found an open transaction and started to abort it.
     TxnInitFencesOpen = "txn.init.fences_open",
-    /// InitProducerId kept an open transaction for another owner (KIP-939).
+    /// InitProducerId kept an open transaction for a new producer instance (KIP-939).
     TxnInitKeepsOpen = "txn.init.keeps_open",
-    /// A repeated InitProducerId was answered with the epoch of the first.
+    /// A retried InitProducerId got the same epoch as the original.
     TxnInitRetryAnswered = "txn.init.retry_answered",
-    /// An exhausted epoch made a transactional id change its producer id.
+    /// A transactional id got a new producer id because its epoch was exhausted.
     TxnPidRotated = "txn.pid.rotated",
-    /// A marker was not written and is to be tried again.
+    /// A marker write failed and will be retried.
     TxnMarkerRetry = "txn.marker.retry",
-    /// An append to the transaction log failed, and its transition was taken back.
+    /// An append to the transaction log failed, and the pending transition was cleared.
     TxnAppendFailedPendingCleared = "txn.append.failed_pending_cleared",
-    /// The outcome of an append came after its partition had moved.
+    /// The result of an append arrived after the partition's leadership had changed.
     TxnAppendOverlookedAfterMove = "txn.append.overlooked_after_move",
-    /// A TV2 request came to a cluster whose transaction.version is below 2.
+    /// A TV2 request arrived while transaction.version is below 2.
     TxnVersionNotEnabled = "txn.version.not_enabled",
-    /// A topic was deleted while a transaction had its partitions.
+    /// A topic was deleted while its partitions were part of a transaction.
     TxnPartitionGone = "txn.partition.gone",
-    /// The same, and the transactions were still being loaded.
+    /// A topic was deleted while transaction state was still loading.
     TxnPartitionGoneWhileLoading = "txn.partition.gone_while_loading",
     /// A transactional id expired.
     TxnIdExpired = "txn.expiry.id_removed",
-    /// An expiry sweep needed more than one batch of tombstones.
+    /// An expiration sweep needed more than one batch of tombstones.
     TxnExpirySeveralBatches = "txn.expiry.several_batches",
     // store
-    /// A journal file's last frame was torn, stale or foreign: the scan ended before the file did.
+    /// The last frame of a journal file was torn, stale or foreign, so the scan stopped before the
+    /// end of the file.
     JournalTornTail = "store.journal.torn_tail",
-    /// The journal went on in its other file.
+    /// The journal switched to its other file.
     JournalSwitched = "store.journal.switched",
-    /// Both journal files are full; turns wait for a checkpoint.
+    /// Both journal files are full, so turns wait for a checkpoint.
     JournalStalled = "store.journal.stalled",
-    /// A journal write failed; its turns failed with it.
+    /// A journal write failed, which failed its turns.
     StoreWriteFailed = "store.write.failed",
-    /// Large batches went to their segments before their turns went to the journal.
+    /// Large batches were written directly to their segments before their turns were journaled.
     BatchesPlaced = "store.placed",
-    /// Such a write failed; the turns failed with it.
+    /// A direct segment write failed, which failed its turns.
     PlacingFailed = "store.placed.failed",
-    /// A large batch went into the journal, and a checkpoint was asked for that ends that.
+    /// A large batch was written to the journal, and a checkpoint was requested to enable direct
+    /// segment writes.
     PlacingAsksForCheckpoint = "store.placed.asks_for_checkpoint",
-    /// A start found batches placed in a log that was created since the checkpoint.
+    /// Recovery found directly written batches in a log created after the checkpoint.
     RecoveryPlacedSinceCreated = "store.recovery.placed_since_created",
-    /// A start found placed batches where the journal says.
+    /// Recovery found directly written batches at the positions recorded in the journal.
     RecoveryPlaced = "store.recovery.placed",
-    /// With `durability=os` a place did not hold its batch, and the journal ended before that turn.
+    /// With `durability=os`, a directly written batch was missing, so the journal ended before its
+    /// turn.
     RecoveryPlaceEndsJournal = "store.recovery.place_ends_journal",
-    /// With `durability=os` the journal lacked a turn, and ended there.
+    /// With `durability=os`, a turn was missing, so the journal ended there.
     RecoveryHoleEndsJournal = "store.recovery.hole_ends_journal",
-    /// A start with `durability=fsync` read turns of a life without.
+    /// Recovery with `durability=fsync` read turns from a run with `durability=os`.
     RecoveryUnsyncedBefore = "store.recovery.unsynced_before",
-    /// A start found a partition's folder that neither a checkpoint, the journal nor the metadata
-    /// speaks of, and left it alone.
+    /// Recovery ignored a partition directory that is not referenced by the checkpoint, the journal
+    /// or the metadata.
     StrangerLeft = "store.stranger.left",
-    /// Such a folder moved aside, because a topic of its name was created.
+    /// An unknown directory was renamed because a topic with the same name was created.
     StrangerSetAside = "store.stranger.set_aside",
-    /// With `durability=os` files were to be removed, and the turns that explain it were synced first.
+    /// With `durability=os`, file removals waited until the turns that caused them were synced.
     RemovalsWaitForSync = "store.removals.wait_for_sync",
-    /// With `durability=os` a write of the journal failed for another reason than a full disk, and
-    /// service went on.
+    /// With `durability=os`, a journal write failed for a reason other than a full disk, and the
+    /// store kept serving.
     JournalFailureSurvived = "store.journal.failure_survived",
-    /// A sync failed; the store serves no appends any more.
+    /// A sync failed, so the store rejects all further appends.
     StoreSyncFailed = "store.sync.failed",
-    /// A log went on in a new segment.
+    /// A log rolled to a new segment.
     SegmentRolled = "store.segment.rolled",
-    /// A fetch session made room for another.
+    /// A fetch session was evicted to make room for another.
     FetchSessionEvicted = "api.fetch.session.evicted",
-    /// A fetch of another epoch than its session's was refused.
+    /// A Fetch was rejected because its epoch did not match the session's.
     FetchSessionEpochRefused = "api.fetch.session.epoch",
-    /// A segment was closed because its records lie far apart in time.
+    /// A segment was rolled because of the time span of its records.
     SegmentRolledByTime = "store.segment.rolled.by.time",
-    /// Retention moved a log's start.
+    /// Retention advanced a log start offset.
     RetentionMovedLogStart = "node.retention.moved.log.start",
-    /// A segment write failed and is to be tried again.
+    /// A segment write failed and will be retried.
     SegmentWriteRetried = "store.segment.write_retried",
     /// A checkpoint became durable.
     CheckpointDone = "store.checkpoint.done",
-    /// A checkpoint was given up and is to be tried again.
+    /// A checkpoint was abandoned and will be retried.
     CheckpointRetried = "store.checkpoint.retried",
-    /// A log changed without a record: its snapshot stays.
+    /// A log changed without any new record, so its existing snapshot was kept.
     SnapshotKept = "store.checkpoint.snapshot_kept",
-    /// There was no good checkpoint file.
+    /// Recovery found no valid checkpoint file.
     RecoveryNoCheckpoint = "store.recovery.no_checkpoint",
     /// Turns were replayed from the journal.
     RecoveryReplayed = "store.recovery.replayed",
-    /// A log's segments were read from the start.
+    /// Recovery scanned a log's segments from the beginning.
     RecoveryFullScan = "store.recovery.full_scan",
-    /// A snapshot was missing, short or damaged.
+    /// A snapshot was missing, truncated or corrupt.
     RecoverySnapshotIgnored = "store.recovery.snapshot_ignored",
-    /// A segment was cut at its first bad batch, above what a checkpoint covers.
+    /// A segment was truncated at its first invalid batch, beyond the checkpointed range.
     RecoverySegmentCut = "store.recovery.segment_cut",
-    /// Without a checkpoint a log had a hole or damage before its last batch, and the journal had
-    /// all from there on.
+    /// Without a checkpoint, a log had a gap or corruption before its last batch and was restored
+    /// from the journal from that point on.
     RecoveryHoleRefilled = "store.recovery.hole_refilled",
-    /// The copy of the checkpoint counted: the file itself was damaged, or older.
+    /// The copy of the checkpoint was used because the primary file was corrupt or older.
     RecoveryCheckpointCopy = "store.recovery.checkpoint_copy",
-    /// Without a checkpoint a log had no segment: it begins and ends where its own file says.
+    /// Without a checkpoint, a log had no segment, so its start and end offsets were read from its
+    /// own file.
     RecoveryStartFromFile = "store.recovery.start_from_file",
-    /// Without a checkpoint the journal's files did not follow each other: the older one was passed
-    /// over.
+    /// Without a checkpoint, the two journal files were not contiguous, so the older one was
+    /// skipped.
     RecoveryOlderTurnsCovered = "store.recovery.older_turns_covered",
-    /// Durable bytes are damaged: the log, or the node, is not served.
+    /// Durable data is corrupt, so the log or the whole node is offline.
     RecoveryDamageFound = "store.recovery.damage_found",
-    /// A read of a segment file went on with what was not written to it yet.
+    /// A segment read continued into data that is still only in memory.
     ReadOnInMemory = "store.read.on_in_memory",
-    /// Batches stayed in their file, and the answer says where.
+    /// A read returned a file region instead of copying the batches.
     ReadLeftInFile = "store.read.left_in_file",
-    /// A read of records whose deletion is under way.
+    /// A read requested records whose deletion is in progress.
     ReadBelowLogStart = "store.read.below_log_start",
-    /// A read needed bytes of a segment file.
+    /// A read needed data from a segment file.
     ReadFromFile = "store.read.from_file",
-    /// A log was created in the folder of an older one whose deletion had failed.
+    /// A log was created in the directory of an older log whose deletion had failed.
     NamesakeDeleted = "store.namesake_deleted",
-    /// A log's segments began to be cleaned.
+    /// The cleaner started on a log.
     CleaningBegun = "store.cleaning.begun",
-    /// Cleaning took a marker's record and left its batch, for its producer's epoch.
+    /// The cleaner removed a marker's record but kept its batch to preserve the producer epoch.
     CleanedMarkerStays = "store.cleaning.marker_emptied",
-    /// Cleaned segments were taken into use.
+    /// Cleaned segments replaced the originals.
     CleaningInstalled = "store.cleaning.installed",
-    /// Cleaned segments have their names for good.
+    /// Cleaned segments were renamed to their final names.
     CleaningDone = "store.cleaning.done",
-    /// A cleaning was given up; nothing of it was used.
+    /// A cleaning was abandoned and its output discarded.
     CleaningAbandoned = "store.cleaning.abandoned",
-    /// The log's first segments went while they were being cleaned.
+    /// A log's first segments were deleted while they were being cleaned.
     CleaningOvertaken = "store.cleaning.overtaken",
-    /// A cleaning met a batch that it cannot read.
+    /// The cleaner found an unreadable batch.
     CleaningFoundDamage = "store.cleaning.damage",
-    /// A cleaned segment did not get its name at once.
+    /// Renaming a cleaned segment had to be retried.
     CleaningRenameRetried = "store.cleaning.rename_retried",
-    /// A start put cleaned segments in their places.
+    /// Recovery finished swapping in cleaned segments.
     RecoveryCleaningEnded = "store.recovery.cleaning_ended",
-    /// A read met a file that was replaced meanwhile.
+    /// A read restarted because its file had been replaced.
     ReadBegunAgain = "store.read.begun_again",
-    /// A batch from a segment file was damaged and not served.
+    /// A batch read from a segment file was corrupt and was not served.
     ReadCorrupt = "store.read.corrupt",
     // group
-    /// A marker found a commit in the log that is newer than the transaction's offset.
+    /// A marker found a committed offset that is newer than the pending transactional offset.
     GroupPendingOlderThanCommitted = "group.marker.older_than_committed",
-    /// A member that is none any more, or of another generation, was not let into the transaction.
+    /// A TxnOffsetCommit was rejected because of an unknown member or a wrong generation.
     GroupTxnCommitOfZombie = "group.txn_commit.zombie",
-    /// Every partition of a commit was refused, so nothing is written.
+    /// All partitions of an offset commit were rejected, so nothing was written.
     GroupCommitNothingLeft = "group.commit.nothing_left",
-    /// A stable fetch met an offset that is appended and not yet persisted.
+    /// An OffsetFetch with `require_stable` found an offset that is appended but not yet persisted.
     GroupFetchSeesUnpersistedStage = "group.fetch.unpersisted_stage",
-    /// A committed offset belongs to a deleted namesake of the topic.
+    /// A committed offset belongs to a deleted topic of the same name.
     GroupFetchOtherTopicId = "group.fetch.other_topic_id",
-    /// A partition of the offsets topic holds a record that cannot be read.
+    /// A partition of the offsets topic contains an unreadable record.
     GroupLoadFailed = "group.load.failed",
-    /// The log refused a commit.
+    /// The log rejected an offset commit.
     GroupAppendFailed = "group.append.failed",
-    /// Offsets expired that nobody committed for too long.
+    /// Committed offsets expired.
     GroupOffsetsExpired = "group.offsets.expired",
-    /// The broker wrote for itself what its own log refuses for its size. Never in a simulated world.
+    /// The broker's own records were rejected as too large. Never hit in a simulated world.
     OwnRecordsTooLarge = "broker.own_records.too_large",
-    /// Tombstones of groups did not fit into one batch.
+    /// Group tombstones did not fit in one batch.
     GroupCleanupSeveralBatches = "group.cleanup.several_batches",
-    /// A member was refused because its group has `group.max.size` members.
+    /// A member was rejected because its group has reached `group.max.size`.
     GroupFull = "group.join.full",
-    /// A member joined again and was told of the generation there is.
+    /// A member rejoined and got the current generation in the response.
     GroupJoinAnsweredAgain = "group.join.answered_again",
-    /// A second Join of a member arrived while the first was waiting.
+    /// A member sent a second JoinGroup while the first was waiting.
     GroupJoinTwice = "group.join.twice",
-    /// A static member came back and kept its assignment.
+    /// A static member rejoined and kept its assignment.
     GroupStaticReturned = "group.join.static_returned",
-    /// The return of a static member was not written, and is undone.
+    /// The write for a rejoining static member failed and the change was rolled back.
     GroupStaticReturnUndone = "group.join.static_undone",
-    /// The group moved on while the return of a static member was written.
+    /// The group's state changed while the write for a rejoining static member was in flight.
     GroupMovedOnBeforeStaticReturn = "group.join.static_too_late",
-    /// A second Sync of a member arrived while the first was waiting.
+    /// A member sent a second SyncGroup while the first was waiting.
     GroupSyncTwice = "group.sync.twice",
-    /// The group moved on while its assignment was written.
+    /// The group's state changed while its assignment was being written.
     GroupMovedOnBeforeAssignment = "group.sync.moved_on",
-    /// An assignment could not be written: the members join again.
+    /// Writing an assignment failed, so the members must rejoin.
     GroupAssignmentNotWritten = "group.sync.not_written",
-    /// Members kept coming during the first rebalance.
+    /// The initial rebalance was extended because new members kept joining.
     GroupFirstRebalanceExtended = "group.rebalance.extended",
-    /// A member did not join again in time.
+    /// A member did not rejoin within the rebalance timeout.
     GroupMemberDidNotRejoin = "group.rebalance.absent",
-    /// No member joined again in time, and only static ones are left.
+    /// No member rejoined within the rebalance timeout, and only static members remain.
     GroupNobodyRejoined = "group.rebalance.nobody",
-    /// The leader did not join again and another member leads.
+    /// The group leader did not rejoin, so another member became the leader.
     GroupLeaderReplaced = "group.rebalance.leader_replaced",
-    /// An id that was given out was not joined with.
+    /// A pending member did not join with its assigned member id in time.
     GroupPendingMemberExpired = "group.expiry.pending",
-    /// A member was silent for its session.
+    /// A member's session timed out.
     GroupMemberExpired = "group.expiry.member",
-    /// Members did not ask for their assignment in time.
+    /// Members did not send SyncGroup in time.
     GroupMembersDidNotSync = "group.expiry.sync",
     /// A loaded group has more members than `group.max.size`.
     GroupLoadedTooLarge = "group.load.too_large",
-    /// A group that was told to rebalance when its coordinator went is told again.
+    /// A group was loaded without a leader, because it was rebalancing when its coordinator
+    /// stopped, and must rebalance again.
     GroupLoadedToRebalance = "group.load.to_rebalance",
-    /// A member waits for partitions that another one still holds.
+    /// A member waits for partitions that another member has not yet revoked.
     ConsumerWaitsForRelease = "group.consumer.reconcile.waits",
-    /// A consumer group's assignment was computed too short a time ago for another one.
+    /// A consumer group's assignment was postponed because the previous one was computed too
+    /// recently.
     ConsumerAssignmentPutOff = "group.consumer.assign.put_off",
-    /// A consumer group had a record of its topics from Kafka before 4.1.
+    /// A consumer group had a topic metadata record written by Kafka before 4.1.
     ConsumerTopicsRecordDropped = "group.consumer.topics_record",
-    /// An answer builds on a decision that is still being written.
+    /// A response depends on a group change that is still being written.
     ConsumerAnswerWaitsForOthers = "group.consumer.answer.waits",
-    /// A decision about a consumer group could not be written.
+    /// Writing a consumer group change failed, and the change was rolled back.
     ConsumerDecisionTakenBack = "group.consumer.taken_back",
-    /// A member of a consumer group was silent for its session.
+    /// A consumer group member's session timed out.
     ConsumerSessionOver = "group.consumer.expiry.session",
-    /// A member of a consumer group did not let go of partitions in time.
+    /// A consumer group member did not revoke its partitions within the rebalance timeout.
     ConsumerRebalanceOver = "group.consumer.expiry.rebalance",
-    /// A member that speaks the classic protocol did not join or sync in time.
+    /// A member that uses the classic protocol did not join or sync in time.
     ConsumerClassicMemberLate = "group.consumer.expiry.classic",
-    /// A member was refused because its group has `group.consumer.max.size` members.
+    /// A member was rejected because its group has reached `group.consumer.max.size`.
     ConsumerGroupFull = "group.consumer.full",
-    /// A static member of a consumer group came back.
+    /// A static member rejoined a consumer group.
     ConsumerStaticReturned = "group.consumer.static_returned",
-    /// A member goes on in its former epoch, having lost the answer with the new one.
+    /// A member used its previous epoch because the response with the new epoch was lost.
     ConsumerEpochAnswerLost = "group.consumer.epoch_answer_lost",
-    /// A classic group became a consumer group.
+    /// A classic group was upgraded to a consumer group.
     ConsumerUpgraded = "group.consumer.upgraded",
-    /// A classic group could not become a consumer group.
+    /// A classic group could not be upgraded to a consumer group.
     ConsumerUpgradeRefused = "group.consumer.upgrade_refused",
-    /// A consumer group became a classic group.
+    /// A consumer group was downgraded to a classic group.
     ConsumerDowngraded = "group.consumer.downgraded",
-    /// A member that speaks the classic protocol was told to join again.
+    /// A member that uses the classic protocol was required to rejoin.
     ConsumerClassicMemberToJoin = "group.consumer.classic_to_join",
-    /// A commit came in an epoch before its partitions were given to its member.
+    /// An offset commit used an epoch from before its partitions were assigned to the member.
     ConsumerCommitOfZombie = "group.consumer.commit.zombie",
     // meta
-    /// A topic's creation could not be written.
+    /// Writing a topic creation failed.
     MetaCreationFailed = "meta.create.failed",
-    /// A topic's deletion could not be written.
+    /// Writing a topic deletion failed.
     MetaDeletionFailed = "meta.delete.failed",
-    // node, as a member of a cluster
-    /// A member whose disk takes no changes any more gave up the partition.
+    // cluster
+    /// A broker whose disk no longer accepts writes gave up leadership of a partition.
     LeadershipGivenUp = "cluster.leadership.given_up",
-    /// A member learned that somebody else leads what it led.
+    /// A broker learned that another broker now leads one of its partitions.
     LeadershipMovedAway = "cluster.leadership.moved_away",
-    /// A change was refused by the store outside: somebody else leads the partition.
+    /// The external store rejected a change because another broker leads the partition.
     ConfirmFenced = "cluster.confirm.fenced",
-    /// A log that is to be led here was written and opened.
+    /// The log of a partition that this broker is about to lead was written and opened.
     LogImported = "cluster.import.done",
-    /// A log that is to be led here could not be written and is tried again.
+    /// Writing the log of a partition that this broker is about to lead failed and will be retried.
     ImportRetried = "cluster.import.retried",
-    /// A leadership was told of that is over, or known.
+    /// A stale or duplicate leadership notification was ignored.
     LeadOutdated = "cluster.lead.outdated",
-    /// Messages for one member shared a request.
+    /// Several messages for one broker were batched into one request.
     PeerRequestBatched = "cluster.peer.batched",
-    /// A member does not know WriteTxnMarkers v2 and got v1 (KIP-1228).
+    /// A broker that does not support WriteTxnMarkers v2 was sent v1 (KIP-1228).
     MarkersFellBack = "cluster.markers.fell_back",
-    /// A WriteTxnMarkers got no answer.
+    /// A WriteTxnMarkers request got no response.
     MarkersUnanswered = "cluster.markers.unanswered",
-    /// A verification got no answer from the coordinator.
+    /// A verification request got no response from the coordinator.
     VerifyUnanswered = "cluster.verify.unanswered",
-    /// A leader refused a marker of a coordinator that had been replaced.
+    /// A leader rejected a marker from a fenced coordinator.
     MarkerFencedByCoordinatorEpoch = "cluster.markers.coordinator_fenced",
-    /// A process became a member.
+    /// A broker joined the cluster.
     MemberJoined = "cluster.member.joined",
-    /// A member found its journal sealed.
+    /// A broker found that its journal was sealed.
     MemberSealed = "cluster.member.sealed",
-    /// A member that was to be sealed was faster.
+    /// A broker wrote to its journal before another broker could seal it.
     SilentMemberLives = "cluster.watch.lives",
-    /// A seal was created where numbers had been deleted, and counts for nothing.
+    /// A seal was written at a journal position that had already been deleted, so it has no effect.
     SealOnDeletedGround = "cluster.watch.deleted_ground",
-    /// What was to be read had been deleted, so there was a newer checkpoint.
+    /// An object had been deleted before it was read, so the read restarted from a newer
+    /// checkpoint.
     SourceReadAgain = "cluster.source.again",
-    /// The objects of a log were compacted into one.
+    /// A log's remote segments were compacted into one.
     BucketLogCompacted = "cluster.compaction.done",
-    /// Small objects of a log became one.
+    /// A log's small remote segments were merged into one.
     BucketPiecesMerged = "cluster.pieces.merged",
-    /// An earlier leader has left an object that nobody names.
+    /// An unreferenced object from an earlier leader was found.
     BucketStrayFound = "cluster.stray.found",
-    /// A segment went, as all of it is in the bucket.
+    /// A local segment was deleted because all of its data is in the bucket.
     CopyDropped = "cluster.copy.dropped",
-    /// Batches are read from the bucket.
+    /// Batches were read from the bucket.
     ReadFromElsewhere = "cluster.read.elsewhere",
-    /// A change of the metadata was overtaken by another of the same.
+    /// A metadata proposal was invalidated by a conflicting change.
     ProposalOutdated = "cluster.proposal.outdated",
-    /// An answer waited until it was proven that its member still leads.
+    /// A response was held until the broker had confirmed that it is still the leader.
     AnswerHeld = "cluster.answer.held",
-    /// A member that is cut off from the bucket closes a client's connection.
+    /// A broker that cannot reach the bucket closed a client connection.
     ClientDismissed = "cluster.client.dismissed",
-    /// A member that is cut off from the others leads nothing.
+    /// A broker that is cut off from the other brokers gave up all leadership.
     MemberSteppedAside = "cluster.member.aside",
-    /// A busy partition goes to a member with less load.
+    /// A busy partition was moved to a less loaded broker.
     MovedByLoad = "cluster.moved.by_load",
-    /// A member lets a partition that is to be added wait for the markers of the transaction before.
+    /// A broker delayed adding a partition until the previous transaction's markers were written.
     AddWaited = "cluster.add.waited",
     // node
-    /// A turn that failed took along what the open one had appended after it.
+    /// A failed turn caused the later appends of the open turn to be discarded.
     OpenTurnDiscarded = "node.open_turn_discarded",
-    /// Turns that did not become durable were taken back.
+    /// Turns that failed to persist were rolled back.
     TurnsFailed = "node.turns_failed",
-    /// A turn was about to outgrow a frame of the journal and was split.
+    /// A turn was split because it was about to exceed the journal's frame size limit.
     LargeTurnSplit = "node.large_turn_split",
-    /// An abort marker is on disk.
+    /// An abort marker was persisted.
     AbortMarkerPersisted = "node.abort_marker_persisted",
-    /// A marker went to a topic that is gone for good.
+    /// A marker was sent to a deleted topic.
     MarkerToDeletedTopic = "node.marker_to_deleted_topic",
-    /// A marker went to a partition whose log is not open yet.
+    /// A marker was sent to a partition whose log is not open yet.
     MarkerToUnopenedLog = "node.marker_to_unopened_log",
-    /// Files of a topic whose deletion was persisted were found at a start.
+    /// Startup found files of a topic whose deletion had been persisted.
     StrayLogDropped = "node.boot.stray_log_dropped",
-    /// A topic whose creation was persisted had no log at a start.
+    /// Startup found no log for a topic whose creation had been persisted.
     MissingLogCreated = "node.boot.missing_log_created",
-    /// The boot's own record could not be written and is to be tried again.
+    /// Writing the startup record failed and will be retried.
     BootRecordRetried = "node.boot.record_retried",
-    /// The creation of a log could not be written.
+    /// Writing a log creation failed.
     LogCreationFailed = "node.log_creation_failed",
     /// A coordinator's log could not be read.
     LoadFailed = "node.load_failed",
-    /// A CreateTopics met the creation of the same topic still being written.
+    /// A CreateTopics request arrived while the creation of the same topic was being written.
     CreationMetAnother = "api.topics.creation_met_another",
-    /// A question about the cluster came before the node served, and waited.
+    /// A request for cluster metadata arrived before the node was ready, and waited.
     RequestWaitsForStart = "api.dispatch.waits_for_start",
-    /// A Produce waited longer than its timeout.
+    /// A Produce request timed out.
     ProduceTimedOut = "api.produce.timed_out",
     /// A Produce with acks=0 failed, so its connection was closed.
     UnacknowledgedProduceFailed = "api.produce.unacknowledged_failed",
-    /// The coordinator does not know the transaction of a Produce.
+    /// The coordinator does not know the transaction of a Produce request.
     ProduceNotAdded = "api.produce.not_added",
-    /// A Produce met its last transaction still ending, and asks again.
+    /// A Produce request retried verification because the previous transaction was still
+    /// completing.
     VerifyRetried = "api.produce.verify_retried",
-    /// One bad partition spoiled an AddPartitionsToTxn.
+    /// One invalid partition caused a whole AddPartitionsToTxn request to fail.
     AddPartitionsNotAttempted = "api.add_partitions.not_attempted",
-    /// A Fetch was answered from a file.
+    /// A Fetch was served from a file.
     FetchReadsFile = "api.fetch.reads_file",
-    /// A partition had more than its limit lets through, or than its segment holds.
+    /// A partition's fetch was cut short by its size limit or by the end of the segment.
     FetchCutShort = "api.fetch.cut_short",
-    /// A client is told where its log parts from this one.
+    /// A Fetch response reported a diverging epoch.
     FetchDiverges = "api.fetch.diverges",
-    /// A partition moved, and a waiting Fetch could tell from it alone to go on waiting.
+    /// A partition advanced, and a waiting Fetch determined from that partition alone that it must
+    /// keep waiting.
     FetchWokenInVain = "api.fetch.woken_in_vain",
-    /// While a Fetch waited for one partition, the file that holds the records of another went.
+    /// A file with records of one partition was deleted while the Fetch waited for another
+    /// partition.
     FetchReadAgain = "api.fetch.read_again",
-    /// Records were deleted while a Fetch read them from a file.
+    /// Records were deleted while a Fetch was reading them from a file.
     FetchLostItsRecords = "api.fetch.lost_its_records",
     /// A ListOffsets by timestamp read a file.
     ListOffsetsReadsFile = "api.list_offsets.reads_file",
 }
 
 impl Mark {
-    /// The mark of a name, as scenarios write it.
+    /// Returns the mark with the given name, as written in scenarios.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|mark| mark.name() == name)

@@ -1,25 +1,25 @@
-//! Regular expressions of clients, bounded: what ListTransactions filters ids with (KIP-1152) and
-//! consumer groups subscribe by (KIP-848). Kafka's are RE2's; the crate's syntax is that but for
-//! rare escapes, and it matches in time linear in the text.
+//! Compiles client-supplied regular expressions with resource limits. They are used by
+//! ListTransactions filters (KIP-1152) and consumer group subscriptions (KIP-848). Kafka uses RE2.
+//! The `regex` crate has the same syntax except for rare escapes, and also matches in linear time.
 
 use alloc::format;
 
 use regex::{Regex, RegexBuilder};
 
-/// The most memory, in bytes, that a client's pattern may take once compiled.
+/// The maximum size of a compiled pattern, in bytes.
 const LIMIT_BYTES: usize = 256 * 1024;
-/// The deepest nesting of a client's pattern.
+/// The maximum nesting depth of a pattern.
 const NEST_LIMIT: u32 = 50;
 
-/// A pattern that is none, or asks for too much.
+/// The error for a pattern that is invalid or exceeds the limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the regular expression is not valid")]
+#[error("invalid regular expression")]
 pub(crate) struct InvalidPattern;
 
-/// The pattern as a matcher of whole texts.
+/// Compiles `pattern` into a regex that must match the entire input.
 ///
 /// # Errors
-/// [`InvalidPattern`].
+/// Returns [`InvalidPattern`] if the pattern is invalid or exceeds the limits.
 pub(crate) fn whole_match(pattern: &str) -> Result<Regex, InvalidPattern> {
     let build = |text: &str| {
         RegexBuilder::new(text)
@@ -29,7 +29,7 @@ pub(crate) fn whole_match(pattern: &str) -> Result<Regex, InvalidPattern> {
             .build()
             .map_err(|_| InvalidPattern)
     };
-    // By itself first: "a)(b" is no pattern, though it becomes one between brackets.
+    // Check the bare pattern first: "a)(b" is invalid, but becomes valid inside parentheses.
     build(pattern)?;
     build(&format!(r"\A(?:{pattern})\z"))
 }
@@ -39,14 +39,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_matches_whole_texts_only() {
-        let pattern = whole_match("a|b.").expect("it is one");
+    fn pattern_must_match_entire_input() {
+        let pattern = whole_match("a|b.").expect("pattern is valid");
         assert!(pattern.is_match("a") && pattern.is_match("bc"));
         assert!(!pattern.is_match("ab") && !pattern.is_match("xa"));
     }
 
     #[test]
-    fn what_is_no_pattern_or_too_large_is_refused() {
+    fn invalid_or_oversized_pattern_is_rejected() {
         for text in ["(", "a)(b", "(?:a{1000}){1000}"] {
             assert_eq!(whole_match(text).err(), Some(InvalidPattern), "{text}");
         }

@@ -1,9 +1,9 @@
-//! What tests of several modules need.
+//! Test helpers shared by several modules.
 
 use std::vec::Vec;
 
-/// Calls `body` with pseudo random inputs of 0 to 300 bytes, the same ones in each run. Every
-/// second one has mostly small bytes, which pass more often for counts, lengths and versions.
+/// Calls `body` with deterministic pseudo-random inputs of 0 to 300 bytes. Every other input
+/// consists mostly of small bytes, which are more often valid as counts, lengths and versions.
 pub(crate) fn noise(inputs: u64, mut body: impl FnMut(&[u8])) {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = move || {

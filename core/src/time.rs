@@ -1,30 +1,30 @@
-//! Time as the core sees it: a parameter, never a clock.
+//! Time types. The core receives the time as a parameter and never reads a clock.
 //!
-//! Two clocks come in with every input. The monotonic one drives timers; the wall clock is
-//! written into records and compared with what was written before a restart. A simulator may
-//! let the wall clock jump; the monotonic clock never goes back within one life of a node.
+//! Every input comes with two clock readings. The monotonic clock drives timers. The wall clock is
+//! written into records and compared with times stored before a restart. The simulator may make the
+//! wall clock jump, but the monotonic clock never goes backwards within one run of a node.
 
 use core::fmt;
 use core::ops::Add;
 
-/// A point of the monotonic clock, in microseconds since the node's driver started.
+/// A monotonic clock reading, in microseconds since the node's driver started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// Whole milliseconds since the clock's own beginning.
+    /// Returns the number of whole milliseconds since the clock started.
     #[must_use]
     pub const fn as_ms(self) -> u64 {
         self.0 / 1_000
     }
 
-    /// The time `ms` milliseconds after this one; saturates at the end of time.
+    /// Returns the time `ms` milliseconds later, saturating on overflow.
     #[must_use]
     pub const fn after_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms.saturating_mul(1_000)))
     }
 
-    /// Whole milliseconds from `earlier` to this point; 0 when `earlier` is not earlier.
+    /// Returns the whole milliseconds elapsed since `earlier`, or 0 if `earlier` is later.
     #[must_use]
     pub const fn ms_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0) / 1_000
@@ -46,11 +46,11 @@ impl Add<u64> for Timestamp {
     }
 }
 
-/// Both clocks at the moment of an input.
+/// The readings of both clocks at the time of an input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Now {
-    /// Monotonic time; every timer is a point of it.
+    /// The monotonic time, which all timers use.
     pub at: Timestamp,
-    /// Milliseconds since the Unix epoch, as record timestamps are.
+    /// The wall-clock time in milliseconds since the Unix epoch, as in record timestamps.
     pub wall_ms: i64,
 }

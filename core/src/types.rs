@@ -1,4 +1,4 @@
-//! The small names that every machine shares: topics, partitions, producers, markers.
+//! Basic types shared by all state machines: topics, partitions, producers and markers.
 
 use alloc::sync::Arc;
 use core::borrow::Borrow;
@@ -6,25 +6,25 @@ use core::fmt;
 
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
-/// A producer id (pid); [`NO_PRODUCER_ID`] where there is none.
+/// A producer id (pid), or [`NO_PRODUCER_ID`].
 pub type ProducerId = i64;
-/// A producer epoch; [`NO_PRODUCER_EPOCH`] where there is none.
+/// A producer epoch, or [`NO_PRODUCER_EPOCH`].
 pub type ProducerEpoch = i16;
 /// A record offset in a partition.
 pub type Offset = i64;
 
-/// What the wire and the log carry in place of a missing producer id.
+/// The sentinel for a missing producer id, on the wire and in the log.
 pub const NO_PRODUCER_ID: ProducerId = -1;
-/// What the wire and the log carry in place of a missing producer epoch.
+/// The sentinel for a missing producer epoch, on the wire and in the log.
 pub const NO_PRODUCER_EPOCH: ProducerEpoch = -1;
-/// What the wire and the log carry in place of a missing sequence.
+/// The sentinel for a missing sequence, on the wire and in the log.
 pub const NO_SEQUENCE: i32 = -1;
 
-/// The internal topic that holds transactional ids (Kafka's record schemas).
+/// The internal topic that stores transaction state, using Kafka's record schemas.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
-/// The internal topic that holds committed offsets and groups (Kafka's record schemas).
+/// The internal topic that stores committed offsets and groups, using Kafka's record schemas.
 pub const CONSUMER_OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// The log of cluster metadata; not a topic that clients see.
+/// The cluster metadata log. It is not visible to clients as a topic.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// A topic's name: cheap to clone, ordered by its bytes.
@@ -32,19 +32,19 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 pub struct TopicName(Arc<str>);
 
 impl TopicName {
-    /// The name as text.
+    /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether clients may not write to it except as `__admin_client`.
+    /// Returns whether this is an internal topic, which only `__admin_client` may write to.
     #[must_use]
     pub fn is_internal(&self) -> bool {
         matches!(&*self.0, TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC)
     }
 
-    /// The name as the wire's string.
+    /// Converts the name to a wire protocol string.
     #[must_use]
     pub fn to_kafka(&self) -> KafkaString {
         KafkaString::from(alloc::string::String::from(&*self.0))
@@ -75,21 +75,21 @@ impl fmt::Debug for TopicName {
     }
 }
 
-/// A topic's identity: a recreated topic has the same name and another id (KIP-516).
+/// A topic id. A recreated topic has the same name but a different id (KIP-516).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub u128);
 
 impl TopicId {
-    /// The id of [`METADATA_TOPIC`], the one Kafka reserves for it.
+    /// The id that Kafka reserves for [`METADATA_TOPIC`].
     pub const METADATA: Self = Self(1);
 
-    /// The id in the wire's form.
+    /// Converts the id to a wire protocol UUID.
     #[must_use]
     pub fn to_kafka(self) -> KafkaUuid {
         KafkaUuid::from_parts((self.0 >> 64) as u64, self.0 as u64)
     }
 
-    /// Whether this is the all-zero id, which stands for "none".
+    /// Returns whether this is the all-zero id, which means "no id".
     #[must_use]
     pub const fn is_zero(self) -> bool {
         self.0 == 0
@@ -108,7 +108,7 @@ impl fmt::Debug for TopicId {
     }
 }
 
-/// A partition by its topic's name, as clients and coordinators speak of it.
+/// A partition identified by topic name, as used by clients and coordinators.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     /// The topic's name.
@@ -118,7 +118,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// Names a partition.
+    /// Creates a topic partition.
     pub fn new(topic: impl Into<TopicName>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }
@@ -136,7 +136,7 @@ impl fmt::Debug for TopicPartition {
     }
 }
 
-/// A partition by its topic's id, as logs, the journal and the node's tables know it.
+/// A partition identified by topic id, as used by logs, the journal and the node's tables.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PartitionId {
     /// The topic's id.
@@ -146,35 +146,37 @@ pub struct PartitionId {
 }
 
 impl PartitionId {
-    /// The one partition of the metadata log.
+    /// The only partition of the metadata log.
     pub const METADATA: Self = Self { topic_id: TopicId::METADATA, partition: 0 };
 }
 
-/// How a transaction ends.
+/// The outcome of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Decision {
-    /// Its records become visible.
+    /// The transaction's records become visible.
     Commit,
-    /// Its records are never shown to a read_committed reader.
+    /// The transaction's records are never returned to a read_committed consumer.
     Abort,
 }
 
-/// A transaction marker as the coordinator sends it and the leader judges it (KIP-98, KIP-1228).
+/// A transaction marker, sent by the coordinator and validated by the partition leader (KIP-98,
+/// KIP-1228).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Marker {
-    /// Whose transaction ends.
+    /// The producer whose transaction ends.
     pub producer_id: ProducerId,
-    /// Under transaction version 2 one above the epoch of the data.
+    /// The producer epoch. With transaction version 2, it is one higher than the epoch of the data.
     pub producer_epoch: ProducerEpoch,
     /// Commit or abort.
     pub decision: Decision,
-    /// The epoch of the coordinator that decided; fences older coordinators.
+    /// The epoch of the coordinator that made the decision. It fences older coordinators.
     pub coordinator_epoch: i32,
-    /// 2 asks for the strict epoch rule of KIP-1228; 0 and 1 for the legacy one.
+    /// The transaction version: 2 selects the strict epoch validation of KIP-1228, 0 and 1 the
+    /// legacy validation.
     pub transaction_version: i8,
 }
 
-/// Which records a reader may see.
+/// The isolation level of a consumer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Isolation {
     /// Everything below the high watermark.
@@ -183,9 +185,10 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// Java's `String.hashCode`, over UTF-16 units.
+/// Computes Java's `String.hashCode`, which is defined over UTF-16 code units.
 fn java_hash(key: &str) -> i32 {
-    // Of ASCII the bytes are the units; nearly every id is ASCII, and this is asked often.
+    // Fast path: this is called often, nearly every id is ASCII, and ASCII bytes equal their code
+    // units.
     let next = |h: i32, unit: u16| h.wrapping_mul(31).wrapping_add(i32::from(unit));
     if key.is_ascii() {
         let (fours, rest) = key.as_bytes().as_chunks::<4>();
@@ -201,8 +204,8 @@ fn java_hash(key: &str) -> i32 {
     }
 }
 
-/// The partition of an internal topic that a group or transactional id belongs to: its hash, made
-/// non-negative, modulo the number of partitions (`Utils.abs`: the smallest integer counts as 0).
+/// Returns the internal topic partition for a group id or transactional id: the absolute value of
+/// its hash modulo the partition count. As in Kafka's `Utils.abs`, `i32::MIN` maps to 0.
 #[must_use]
 pub fn partition_for(key: &str, partitions: i32) -> i32 {
     let hash = java_hash(key);
@@ -210,7 +213,7 @@ pub fn partition_for(key: &str, partitions: i32) -> i32 {
     positive % partitions.max(1)
 }
 
-/// Where a name stands in a Java `HashMap` that has no more than a dozen.
+/// Returns the bucket index of `name` in a Java `HashMap` with at most 12 entries.
 pub(crate) fn java_slot(name: &str) -> u32 {
     let hash = java_hash(name).cast_unsigned();
     (hash ^ (hash >> 16)) & 15
@@ -221,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_is_the_same_byte_by_byte_for_every_length() {
+    fn ascii_fast_path_matches_bytewise_hash() {
         for length in 0..20 {
             let key: alloc::string::String = "a-transactional-id-z".chars().take(length).collect();
             let next = |h: i32, byte: u8| h.wrapping_mul(31).wrapping_add(i32::from(byte));
@@ -231,20 +234,20 @@ mod tests {
     }
 
     #[test]
-    fn u12_txn_lands_on_partition_23_of_50() {
+    fn known_transactional_id_maps_to_partition_23_of_50() {
         assert_eq!(partition_for("u12-txn", 50), 23);
     }
 
     #[test]
-    fn names_are_in_the_order_of_a_java_hash_map() {
-        // As `new HashMap<>(Map.of(…)).keySet()` gives them.
+    fn names_sort_in_java_hash_map_order() {
+        // The order returned by `new HashMap<>(Map.of(…)).keySet()`.
         let mut names = ["range", "roundrobin", "sticky", "cooperative-sticky"];
         names.sort_by_key(|name| java_slot(name));
         assert_eq!(names, ["sticky", "range", "roundrobin", "cooperative-sticky"]);
     }
 
     #[test]
-    fn a_hash_of_the_smallest_integer_counts_as_zero() {
+    fn min_integer_hash_maps_to_partition_zero() {
         // "polygenelubricants" is the classic String whose Java hash is Integer.MIN_VALUE.
         assert_eq!(partition_for("polygenelubricants", 50), 0);
     }

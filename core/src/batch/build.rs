@@ -1,4 +1,4 @@
-//! Batches that the broker itself writes: coordinator records and markers.
+//! Builds the batches that the broker writes itself: coordinator records and transaction markers.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -10,7 +10,7 @@ use crate::types::{
     Decision, Marker, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId,
 };
 
-/// Builds one uncompressed batch.
+/// A builder for one uncompressed batch.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     header: BatchHeader,
@@ -20,7 +20,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A batch without records and without a producer, whose records get this time (ms).
+    /// Creates an empty batch with no producer. Records get the timestamp `timestamp_ms`.
     #[must_use]
     pub fn new(timestamp_ms: i64) -> Self {
         let header = BatchHeader {
@@ -41,7 +41,7 @@ impl BatchBuilder {
         Self { header, timestamp_ms, records: BytesMut::new(), facts: None }
     }
 
-    /// Sets who writes the batch, and the sequence of its first record.
+    /// Sets the producer id, producer epoch and base sequence.
     #[must_use]
     pub const fn producer(
         mut self,
@@ -55,21 +55,21 @@ impl BatchBuilder {
         self
     }
 
-    /// Makes the batch part of a transaction.
+    /// Marks the batch as transactional.
     #[must_use]
     pub const fn transactional(mut self) -> Self {
         self.header.attributes.0 |= Attributes::TRANSACTIONAL;
         self
     }
 
-    /// Makes it a control batch.
+    /// Marks the batch as a control batch.
     #[must_use]
     pub const fn control(mut self) -> Self {
         self.header.attributes.0 |= Attributes::CONTROL;
         self
     }
 
-    /// The time (ms) of the records that follow.
+    /// Sets the timestamp (ms) of records added from now on.
     #[must_use]
     pub const fn at(mut self, timestamp_ms: i64) -> Self {
         self.timestamp_ms = timestamp_ms;
@@ -88,7 +88,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Adds a record, for loops.
+    /// Adds a record without consuming the builder.
     pub fn push(&mut self, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) {
         let timestamp_delta = self.timestamp_ms.wrapping_sub(self.header.base_timestamp);
         let deltas = (timestamp_delta, self.header.record_count);
@@ -106,21 +106,21 @@ impl BatchBuilder {
         self.facts = Some(facts);
     }
 
-    /// Bytes of the batch so far.
+    /// Returns the current size of the batch in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         BatchHeader::LENGTH + self.records.len()
     }
 
-    /// The batch.
+    /// Builds the batch.
     ///
     /// # Panics
     ///
-    /// When the records hold more than 2 GiB: their writers split long before.
+    /// Panics if the records exceed 2 GiB. Callers split their records into much smaller batches.
     #[must_use]
     pub fn build(mut self) -> CheckedBatch {
         self.header.batch_length = i32::try_from(self.size() - BatchHeader::LOG_OVERHEAD)
-            .expect("a writer splits its records into batches below max.message.bytes");
+            .expect("callers split records into batches below max.message.bytes");
         self.header.crc = crc_of(&self.header, &self.records);
         let mut bytes = BytesMut::with_capacity(self.size());
         self.header.encode(&mut bytes);
@@ -129,7 +129,7 @@ impl BatchBuilder {
     }
 }
 
-/// Writes a record as it stands in a batch with this header.
+/// Encodes a record for a batch with the given header.
 pub(super) fn put_record(out: &mut BytesMut, header: &BatchHeader, record: &Record) {
     let deltas = (record.timestamp.wrapping_sub(header.base_timestamp), record.offset_delta);
     put_parts(out, deltas, record.key.as_deref(), record.value.as_deref(), &record.headers);
@@ -166,18 +166,18 @@ fn put_parts(
     }
 }
 
-/// A number's bits as a varlong has them: small ones of either sign are short.
+/// Zigzag-encodes `value`, so that small values of either sign have a short varlong.
 const fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
-/// Bytes that [`put_varlong`] writes: one for each seven bits.
+/// Returns the number of bytes that [`put_varlong`] writes: one per seven bits.
 const fn varlong_bytes(value: i64) -> usize {
     let bits = u64::BITS - (zigzag(value) | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }
 
-/// Bytes that [`put_nullable`] writes.
+/// Returns the number of bytes that [`put_nullable`] writes.
 fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(varlong_bytes(-1), |bytes| varlong_bytes(bytes.len() as i64) + bytes.len())
 }
@@ -201,12 +201,12 @@ fn put_nullable(out: &mut BytesMut, bytes: Option<&[u8]>) {
     }
 }
 
-// Persisted in every partition with transactions: never renumber.
+// These values are persisted in control records and must never change.
 const CONTROL_ABORT: i16 = 0;
 const CONTROL_COMMIT: i16 = 1;
 const CONTROL_VERSION: i16 = 0;
 
-/// The control batch of a marker (`docs/protocol.md` §6.6), written at `now_ms`.
+/// Builds the control batch for a marker (`docs/protocol.md` §6.6), with timestamp `now_ms`.
 #[must_use]
 pub fn control_batch(marker: &Marker, now_ms: i64) -> CheckedBatch {
     let mut key = BytesMut::with_capacity(4);
@@ -226,8 +226,8 @@ pub fn control_batch(marker: &Marker, now_ms: i64) -> CheckedBatch {
         .build()
 }
 
-/// The decision and coordinator epoch of a marker; `None` for data, and for control records of
-/// another or unknown type. Later value versions are read by their first field.
+/// Returns the decision and coordinator epoch of a marker, or `None` for data batches and other
+/// control record types. For newer value versions, only the first field is read.
 #[must_use]
 pub fn parse_marker(batch: &impl HoldsRecords) -> Option<(Decision, i32)> {
     let (header, _) = batch.header_and_payload();

@@ -1,18 +1,18 @@
-//! The four codecs of a batch's records, every one with a limit on what it may unpack to.
+//! Decompression for the four codecs, with a limit on the output size.
 //!
-//! A batch of a few bytes can claim to unpack to gigabytes; no codec here allocates more than it
-//! has produced, or more than its input can really stand for. gzip and zstd are streams; snappy
-//! comes in the framing of `snappy-java` ("xerial") or as one raw block; LZ4 is the LZ4 frame
-//! with independent blocks, which is what Kafka's `Lz4BlockInputStream` reads.
+//! A small batch can claim to decompress to gigabytes, so no codec allocates more than it has
+//! produced or than its input can actually expand to. gzip and zstd are streams. Snappy is either
+//! in `snappy-java` ("xerial") framing or one raw block. LZ4 is the frame format with independent
+//! blocks, as read by Kafka's `Lz4BlockInputStream`.
 
 use alloc::vec::Vec;
 
 use kacrab_protocol::compression::{CompressionErrorKind, gzip, zstd};
 
-/// A codec as the low three attribute bits name it.
+/// A compression codec, as encoded in the low three attribute bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Compression {
-    /// Records as they are.
+    /// No compression.
     None,
     /// gzip.
     Gzip,
@@ -25,7 +25,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// The codec of a number; `None` for 5 to 7, which no codec has.
+    /// Returns the codec with the given id, or `None` for the unassigned ids 5 to 7.
     #[must_use]
     pub const fn of(codec: i16) -> Option<Self> {
         match codec {
@@ -38,7 +38,8 @@ impl Compression {
         }
     }
 
-    /// The codec of a topic's `compression.type`; `None` for `producer`: as it was sent.
+    /// Returns the codec for a topic's `compression.type`, or `None` for `producer`, which keeps
+    /// the producer's codec.
     #[must_use]
     pub fn of_topic(name: &str) -> Option<Self> {
         match name {
@@ -51,23 +52,23 @@ impl Compression {
         }
     }
 
-    /// The number in a batch's attributes.
+    /// Returns the codec id used in batch attributes.
     #[must_use]
     pub const fn number(self) -> i16 {
         self as i16
     }
 }
 
-/// Why records did not unpack.
+/// An error decompressing records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum UnpackError {
-    /// The bytes are not of the codec.
+    /// The input is not valid for the codec.
     Corrupt,
-    /// There is more than the limit allows.
+    /// The output exceeds the limit.
     TooLarge,
 }
 
-/// Unpacks `packed`; at most `limit` bytes come out.
+/// Decompresses the input, producing at most `limit` bytes.
 pub(super) fn unpack(
     codec: Compression,
     packed: &[u8],
@@ -92,7 +93,7 @@ fn kind(kind: &CompressionErrorKind) -> UnpackError {
 const XERIAL_MAGIC: &[u8] = &[0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 /// Magic, version and compatible version.
 const XERIAL_HEADER_LENGTH: usize = 16;
-/// No snappy element stands for more than 64 bytes, and none is shorter than two.
+/// A snappy element expands to at most 64 bytes and is at least two bytes long.
 const SNAPPY_BYTES_PER_BYTE_MAX: usize = 64;
 
 fn snappy(packed: &[u8], limit: usize) -> Result<Vec<u8>, UnpackError> {
@@ -135,10 +136,11 @@ const LZ4_BLOCK_CHECKSUM: u8 = 0x10;
 const LZ4_CONTENT_SIZE: u8 = 0x08;
 const LZ4_DICTIONARY: u8 = 0x01;
 const LZ4_RAW_BLOCK: u32 = 0x8000_0000;
-/// No byte of an LZ4 block stands for more than 255.
+/// One byte of an LZ4 block expands to at most 255 bytes.
 const LZ4_BYTES_PER_BYTE_MAX: usize = 255;
 
-/// Reads one LZ4 frame. Its checksums are skipped: the batch's CRC-32C already covered them.
+/// Decompresses one LZ4 frame. Its checksums are skipped because the batch's CRC-32C covers the
+/// data.
 fn lz4(packed: &[u8], limit: usize) -> Result<Vec<u8>, UnpackError> {
     let (magic, rest) = packed.split_first_chunk::<4>().ok_or(UnpackError::Corrupt)?;
     let (&[flags, descriptor], rest) = rest.split_first_chunk().ok_or(UnpackError::Corrupt)?;
@@ -228,7 +230,7 @@ mod tests {
         out
     }
 
-    /// A frame as librdkafka writes it: content size, and blocks of 64 KiB.
+    /// Builds a frame as librdkafka does: with the content size and 64 KiB blocks.
     fn lz4_frame(bytes: &[u8]) -> Vec<u8> {
         let mut out = LZ4_MAGIC.to_le_bytes().to_vec();
         out.extend_from_slice(&[0x60 | LZ4_CONTENT_SIZE, 0x40]);
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn every_codec_gives_back_what_was_packed() {
+    fn every_codec_round_trips() {
         for bytes in [vec![], b"verdict".to_vec(), vec![7; 200_000]] {
             for (codec, with) in CODECS {
                 let packed = pack(codec, with, &bytes);
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn no_codec_goes_past_its_limit() {
+    fn every_codec_enforces_output_limit() {
         for (codec, with) in CODECS {
             let packed = pack(codec, with, &vec![7; 200_000]);
             assert_eq!(unpack(codec, &packed, 199_999), Err(UnpackError::TooLarge), "{codec:?}");
@@ -262,13 +264,13 @@ mod tests {
     }
 
     #[test]
-    fn snappy_without_framing_is_one_block() {
+    fn unframed_snappy_is_read_as_one_block() {
         let packed = snap::raw::Encoder::new().compress_vec(b"verdict").expect("compresses");
         assert_eq!(unpack(Compression::Snappy, &packed, 100), Ok(b"verdict".to_vec()));
     }
 
     #[test]
-    fn a_snappy_block_that_claims_gigabytes_is_refused_before_allocation() {
+    fn oversized_snappy_block_is_rejected_before_allocation() {
         let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
         assert_eq!(unpack(Compression::Snappy, &claim, usize::MAX), Err(UnpackError::Corrupt));
     }

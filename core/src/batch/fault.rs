@@ -1,16 +1,16 @@
-//! Why a record set is refused, and when in the order of checks.
+//! Errors for rejected record sets, and their position in the order of checks.
 //!
-//! Screening runs before the core knows the topic, so a fault carries what the core needs to answer
-//! as Kafka does (`docs/protocol.md` §2.1): how far the fault reaches, the first batch's size (a
-//! batch above `max.message.bytes` is MESSAGE_TOO_LARGE even when its CRC is wrong) and its header
-//! (a batch with a wrong CRC still takes part in the transaction step).
+//! Validation runs before the core knows the topic, so an error carries the information needed to
+//! respond as Kafka does (`docs/protocol.md` §2.1): its scope, the size of the first batch (a batch
+//! above `max.message.bytes` gets MESSAGE_TOO_LARGE even if its CRC is wrong) and its header (a
+//! batch with a wrong CRC still goes through the transaction step).
 
 use super::BatchHeader;
 
-/// How far a fault reaches, in the order in which the levels are judged.
+/// The scope of a batch error. The variants are in the order in which they are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FaultScope {
-    /// Every partition of the request gets the code, before anything else is looked at.
+    /// Every partition of the request gets the error code, before any other check.
     Request,
     /// This partition gets the code before the transaction step (`docs/protocol.md` §2.1, row 5).
     Shape,
@@ -22,32 +22,32 @@ pub enum FaultScope {
     AfterSize,
 }
 
-/// A refused record set.
+/// The error for a rejected record set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("{reason}")]
 pub struct BatchFault {
-    /// What is wrong.
+    /// The cause of the error.
     #[source]
     pub reason: FaultReason,
-    /// Whether the first batch's header says transactional, as far as it can be read. Row 1 of
-    /// `docs/protocol.md` §2.1 looks at this before anything else.
+    /// Whether the first batch has the transactional flag, if that is readable. Row 1 of
+    /// `docs/protocol.md` §2.1 checks this first.
     pub transactional: bool,
-    /// Bytes of the first batch, by its length field; 0 where that is unreadable.
+    /// The size of the first batch according to its length field, or 0 if that is unreadable.
     pub size: usize,
-    /// The first batch's header where all of it could be read.
+    /// The first batch's header, if it could be read completely.
     pub header: Option<BatchHeader>,
 }
 
 impl BatchFault {
-    /// The fault of [`super::Screened::Empty`], for whoever answers it like the others.
+    /// The error for [`super::Screened::Empty`], for callers that handle it like any other error.
     pub const EMPTY: Self = Self::of(FaultReason::NoBatch);
 
-    /// A fault about something that is no producer's batch: a stored one, or a single record.
+    /// Creates an error without producer batch details, for a stored batch or a single record.
     pub(super) const fn of(reason: FaultReason) -> Self {
         Self { reason, transactional: false, size: 0, header: None }
     }
 
-    /// A fault of a batch whose header could be read.
+    /// Creates an error for a batch whose header could be read.
     pub(super) const fn in_batch(reason: FaultReason, header: &BatchHeader) -> Self {
         Self {
             reason,
@@ -57,84 +57,84 @@ impl BatchFault {
         }
     }
 
-    /// When this fault is answered, and for whom.
+    /// Returns the scope of this error.
     #[must_use]
     pub const fn scope(&self) -> FaultScope {
         self.reason.scope()
     }
 }
 
-/// What is wrong with a record set.
+/// The cause of a batch error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum FaultReason {
-    /// The length field of the first batch is below 14, so no batch can be found at all.
-    #[error("batch length {0} is below the least possible one")]
+    /// The length field of the first batch is below 14, so no batch can be located.
+    #[error("batch length {0} is below the minimum")]
     BadLength(i32),
-    /// The length field lies so close to its largest value that the size does not fit.
-    #[error("batch length {0} does not fit")]
+    /// The length field is so large that the batch size overflows.
+    #[error("batch length {0} is too large")]
     LengthOverflow(i32),
-    /// A magic that never existed.
-    #[error("magic {0} is unknown")]
+    /// The magic byte is not a known message format version.
+    #[error("unknown magic byte {0}")]
     UnknownMagic(i8),
-    /// A length field or magic behind the first batch makes no sense.
-    #[error("what follows the first batch is damaged")]
+    /// A length field or magic byte after the first batch is invalid.
+    #[error("data after the first record batch is corrupt")]
     DamagedSecond,
-    /// Not one complete batch.
-    #[error("there is no complete record batch")]
+    /// The record set contains no complete batch.
+    #[error("no complete record batch found")]
     NoBatch,
     /// Magic 0 or 1.
-    #[error("magic {0} is not 2")]
+    #[error("unsupported magic byte {0}: only magic 2 is supported")]
     OldMagic(i8),
-    /// zstd in a Produce below v7.
-    #[error("zstd needs Produce version 7 or newer")]
+    /// zstd in a Produce request below v7.
+    #[error("zstd requires Produce version 7 or later")]
     ZstdTooOld,
     /// More than one batch for one partition.
-    #[error("a Produce request may hold only one batch per partition")]
+    #[error("a Produce request may contain only one batch per partition")]
     SeveralBatches,
-    /// Producers count from 0; only the log gives offsets.
-    #[error("base offset {0} is not 0")]
+    /// The base offset is not 0. Only the log assigns offsets.
+    #[error("base offset must be 0, but is {0}")]
     BaseOffsetNotZero(i64),
-    /// Too short for a header.
-    #[error("a batch of {0} bytes is too short")]
+    /// The batch is shorter than a header.
+    #[error("batch of {0} bytes is shorter than the batch header")]
     TooShort(usize),
-    /// The CRC-32C does not fit the bytes.
-    #[error("the record batch's CRC does not match")]
+    /// The CRC-32C does not match the data.
+    #[error("record batch CRC mismatch")]
     Crc,
     /// Codec 5, 6 or 7.
-    #[error("compression codec {0} is unknown")]
+    #[error("unknown compression codec {0}")]
     UnknownCodec(i16),
-    /// Record count and last offset delta do not fit together, or are not positive.
-    #[error("record count {record_count} and last offset delta {last_offset_delta} do not fit")]
+    /// The record count is not positive or is inconsistent with the last offset delta.
+    #[error("invalid record count {record_count} for last offset delta {last_offset_delta}")]
     RecordCount {
-        /// What the header counts.
+        /// The record count in the header.
         record_count: i32,
-        /// What the header spans.
+        /// The last offset delta in the header.
         last_offset_delta: i32,
     },
-    /// Only brokers write control batches.
+    /// A client sent a control batch, which only brokers may write.
     #[error("clients may not write control records")]
     ControlBatch,
-    /// A producer id without a sequence.
-    #[error("a producer id needs a sequence, not {0}")]
+    /// The batch has a producer id but no sequence.
+    #[error("invalid base sequence {0} in a batch with a producer id")]
     NegativeSequence(i32),
-    /// The records do not unpack.
-    #[error("the records do not decompress")]
+    /// The records cannot be decompressed.
+    #[error("failed to decompress the records")]
     Undecodable,
-    /// The records unpack to more than [`super::ScreenLimits::max_decompressed_batch_bytes`].
-    #[error("the records decompress to more than the limit")]
+    /// The records decompress to more than [`super::ScreenLimits::max_decompressed_batch_bytes`].
+    #[error("decompressed records exceed the size limit")]
     DecompressedTooLarge,
     /// A record is larger than `max.decompressed.message.bytes`.
     #[error("record {0} is larger than max.decompressed.message.bytes")]
     RecordTooLarge(u32),
-    /// A record does not parse, or its parts do not fill its length.
+    /// A record cannot be parsed, or its fields do not add up to its length.
     #[error("record {0} is malformed")]
     BadRecord(u32),
-    /// A record's offset is not the one after the record before it.
-    #[error("record {0} has a wrong offset delta")]
+    /// A record's offset does not follow that of the previous record.
+    #[error("record {0} has an invalid offset delta")]
     BadOffsetDelta(u32),
-    /// There are bytes behind the last record.
-    #[error("{0} bytes follow the last record")]
+    /// There are extra bytes after the last record.
+    #[error("{0} trailing bytes after the last record")]
     TrailingBytes(usize),
 }
 

@@ -1,11 +1,11 @@
-//! Body of a fuzz target (`core/fuzz/`), compiled with every build and run by a test.
+//! The body of a fuzz target in `core/fuzz/`. It is compiled in every build and run by a test.
 
 use bytes::Bytes;
 
 use super::{BatchHeader, batches, records};
 
-/// Walks batches and their records: the bytes as they are, and once more as one batch whose
-/// length, magic and CRC fit, since random bytes rarely pass those.
+/// Parses `data` as batches and records twice: unchanged, and as one batch with a corrected length,
+/// magic and CRC, because random bytes rarely pass those checks.
 pub fn walk_any_records(data: &[u8]) {
     walk(Bytes::copy_from_slice(data));
     let mut fitting = data.to_vec();
@@ -26,7 +26,7 @@ fn walk(bytes: Bytes) {
     for batch in batches(bytes).flatten() {
         let count = usize::try_from(batch.header().record_count).unwrap_or(0);
         let whole = records(&batch).take_while(Result::is_ok).count();
-        assert!(whole <= count, "a batch has no more records than its header says");
+        assert!(whole <= count, "batch yields more records than its header counts");
     }
 }
 
@@ -35,7 +35,7 @@ mod tests {
     use crate::testing::noise;
 
     #[test]
-    fn thousands_of_random_inputs_pass() {
+    fn fuzz_target_passes_on_random_inputs() {
         noise(4_000, super::walk_any_records);
     }
 }

@@ -1,4 +1,4 @@
-//! The 61 bytes at the front of a record batch, magic 2 (spec: `DefaultRecordBatch`).
+//! The 61-byte header of a magic 2 record batch (see Kafka's `DefaultRecordBatch`).
 
 use bytes::{BufMut, BytesMut};
 
@@ -6,13 +6,13 @@ use crate::types::{NO_PRODUCER_ID, Offset, ProducerEpoch, ProducerId};
 
 use super::Compression;
 
-/// Whose clock a batch's timestamps come from.
+/// The source of a batch's timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TimestampType {
-    /// The producer's.
+    /// Timestamps are set by the producer.
     #[default]
     CreateTime,
-    /// The broker's, at the append; all records of a batch have the same.
+    /// The broker sets one timestamp for all records of the batch when it appends it.
     LogAppendTime,
 }
 
@@ -30,19 +30,19 @@ impl Attributes {
     /// Bit 6: the base timestamp is a delete horizon.
     pub const DELETE_HORIZON: i16 = 0x40;
 
-    /// The compression codec's number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
+    /// Returns the compression codec id: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
     #[must_use]
     pub const fn codec(self) -> i16 {
         self.0 & 0x07
     }
 
-    /// These attributes with another codec.
+    /// Returns these attributes with the given codec.
     #[must_use]
     pub const fn with_codec(self, codec: Compression) -> Self {
         Self(self.0 & !0x07 | codec.number())
     }
 
-    /// These attributes with bit 3 as the timestamp type wants it.
+    /// Returns these attributes with the given timestamp type (bit 3).
     #[must_use]
     pub const fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         match timestamp_type {
@@ -51,7 +51,7 @@ impl Attributes {
         }
     }
 
-    /// Whether the given bit is set.
+    /// Returns whether the given bit is set.
     #[must_use]
     pub const fn has(self, bit: i16) -> bool {
         self.0 & bit != 0
@@ -63,25 +63,25 @@ impl Attributes {
 pub struct BatchHeader {
     /// Offset of the first record; 0 from producers.
     pub base_offset: Offset,
-    /// Bytes after this field, so the batch's size less 12.
+    /// The number of bytes after this field, which is the batch size minus 12.
     pub batch_length: i32,
-    /// Epoch of the leader that appended; -1 from producers. Not under the CRC.
+    /// Epoch of the leader that appended the batch; -1 from producers. Not covered by the CRC.
     pub partition_leader_epoch: i32,
-    /// Always 2 in what we store.
+    /// The message format version. Always 2 in stored batches.
     pub magic: i8,
     /// CRC-32C of everything from the attributes on.
     pub crc: u32,
     /// Codec, timestamp type, transactional and control bits.
     pub attributes: Attributes,
-    /// Offset of the last record less the base offset.
+    /// Offset of the last record minus the base offset.
     pub last_offset_delta: i32,
-    /// Timestamp the records' deltas count from, in ms.
+    /// The timestamp that the records' deltas are relative to, in ms.
     pub base_timestamp: i64,
     /// Largest timestamp of the batch, in ms.
     pub max_timestamp: i64,
-    /// Who wrote it, or -1.
+    /// The producer id, or -1.
     pub producer_id: ProducerId,
-    /// The writer's epoch, or -1.
+    /// The producer epoch, or -1.
     pub producer_epoch: ProducerEpoch,
     /// Sequence of the first record, or -1.
     pub base_sequence: i32,
@@ -90,14 +90,14 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Bytes of a header.
+    /// The header size in bytes.
     pub const LENGTH: usize = 61;
-    /// Where the CRC's range begins.
+    /// The position of the first byte covered by the CRC.
     pub const CRC_START: usize = 21;
-    /// Bytes of base offset and length, which `batch_length` does not count.
+    /// The size of the base offset and length fields, which `batch_length` does not include.
     pub const LOG_OVERHEAD: usize = 12;
 
-    /// Reads a header; `None` when there are fewer than [`Self::LENGTH`] bytes.
+    /// Decodes a header. Returns `None` if there are fewer than [`Self::LENGTH`] bytes.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; Self::LENGTH] = bytes.get(..Self::LENGTH)?.try_into().ok()?;
@@ -118,7 +118,7 @@ impl BatchHeader {
         })
     }
 
-    /// The header's 61 bytes.
+    /// Returns the encoded header.
     #[must_use]
     pub fn bytes(&self) -> [u8; Self::LENGTH] {
         let mut bytes = [0; Self::LENGTH];
@@ -144,13 +144,13 @@ impl BatchHeader {
         out.put_slice(&self.bytes());
     }
 
-    /// Offset of the last record.
+    /// Returns the offset of the last record.
     #[must_use]
     pub const fn last_offset(&self) -> Offset {
         self.base_offset.saturating_add(self.last_offset_delta as i64)
     }
 
-    /// Sequence of the last record; wraps to 0 after 2147483647.
+    /// Returns the sequence of the last record, which wraps to 0 after 2147483647.
     #[must_use]
     pub const fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
@@ -160,31 +160,31 @@ impl BatchHeader {
         }
     }
 
-    /// Bytes of the whole batch; 0 when the length field is negative.
+    /// Returns the size of the batch in bytes, or 0 if the length field is negative.
     #[must_use]
     pub const fn size(&self) -> usize {
         if self.batch_length < 0 { 0 } else { self.batch_length as usize + Self::LOG_OVERHEAD }
     }
 
-    /// Whether a producer id is set; like Kafka's, every negative one counts as none.
+    /// Returns whether a producer id is set. As in Kafka, any negative id means none.
     #[must_use]
     pub const fn has_producer(&self) -> bool {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// Whether the batch belongs to a transaction.
+    /// Returns whether the batch belongs to a transaction.
     #[must_use]
     pub const fn is_transactional(&self) -> bool {
         self.attributes.has(Attributes::TRANSACTIONAL)
     }
 
-    /// The codec of the records; `None` for a number that no codec has.
+    /// Returns the compression codec, or `None` if the codec id is unknown.
     #[must_use]
     pub const fn compression(&self) -> Option<Compression> {
         Compression::of(self.attributes.codec())
     }
 
-    /// Whose clock the timestamps come from.
+    /// Returns the timestamp type.
     #[must_use]
     pub const fn timestamp_type(&self) -> TimestampType {
         if self.attributes.has(Attributes::LOG_APPEND_TIME) {
@@ -194,8 +194,8 @@ impl BatchHeader {
         }
     }
 
-    /// When the batch may be cleaned away, in ms: a marker's delete horizon (`docs/protocol.md`
-    /// §8.9).
+    /// Returns the delete horizon in ms, after which the cleaner may remove the batch's marker or
+    /// tombstones (`docs/protocol.md` §8.9).
     #[must_use]
     pub const fn delete_horizon_ms(&self) -> Option<i64> {
         if self.attributes.has(Attributes::DELETE_HORIZON) {
@@ -205,7 +205,7 @@ impl BatchHeader {
         }
     }
 
-    /// Whether the batch holds a control record.
+    /// Returns whether this is a control batch.
     #[must_use]
     pub const fn is_control(&self) -> bool {
         self.attributes.has(Attributes::CONTROL)

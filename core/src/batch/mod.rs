@@ -1,14 +1,14 @@
-//! Record batches, magic 2: what a producer sends, what the log holds, what a marker is made of.
+//! Record batches in message format v2 (magic 2), as sent by producers and stored in the log.
 //!
-//! A [`CheckedBatch`] exists only after its length and CRC were verified, so the core cannot be
-//! handed anything else. A [`StoredBatch`] is the same batch at its place in the log: the header's
-//! offset and leader epoch lie before the CRC's range, so placing it copies 61 bytes and shares
-//! the payload.
+//! A [`CheckedBatch`] can only be obtained by verifying length and CRC, so the core never receives
+//! an unverified batch. A [`StoredBatch`] is a batch with its assigned offset. The base offset and
+//! leader epoch are not covered by the CRC, so assigning them copies only the 61-byte header and
+//! can share the payload.
 //!
-//! [`screen()`] is the work of a connection's task: everything about a producer's batch that needs
-//! no topic configuration is found out there, decompression included. [`records()`] walks a batch,
-//! [`batches`] walks a segment, [`BatchBuilder`] and [`control_batch`] make what the broker itself
-//! writes (`docs/protocol.md` §6.6, §9.1).
+//! [`screen()`] runs on the connection's task and performs all validation that needs no topic
+//! configuration, including decompression. [`records()`] iterates over a batch, and [`batches`]
+//! over a segment. [`BatchBuilder`] and [`control_batch`] build the batches that the broker writes
+//! itself (`docs/protocol.md` §6.6, §9.1).
 
 mod build;
 mod compress;
@@ -48,43 +48,44 @@ pub struct CheckedBatch {
     facts: Option<RecordFacts>,
 }
 
-/// What walking the records found, so that a partition decides without walking them again.
+/// A summary of a batch's records, so that the partition can validate them without parsing them
+/// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RecordFacts {
-    /// Smallest timestamp of a record, in ms.
+    /// The smallest record timestamp, in ms.
     pub(crate) min_timestamp: i64,
-    /// Largest timestamp of a record, in ms.
+    /// The largest record timestamp, in ms.
     pub(crate) max_timestamp: i64,
-    /// Whether a record has no key.
+    /// Whether any record has a null key.
     pub(crate) has_null_key: bool,
 }
 
 impl CheckedBatch {
-    /// The decoded header.
+    /// Returns the decoded header.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The whole batch as it came.
+    /// Returns the entire batch as it was received.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// Bytes of the whole batch.
+    /// Returns the size of the batch in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    /// What follows the header, compressed or not.
+    /// Returns the bytes after the header, which may be compressed.
     #[must_use]
     pub fn payload(&self) -> Bytes {
         self.bytes.slice(BatchHeader::LENGTH..)
     }
 
-    /// What is known of the records; the header's word for a batch that nobody walked.
+    /// Returns the record summary, or one derived from the header if the records were never parsed.
     pub(crate) fn facts(&self) -> RecordFacts {
         self.facts.unwrap_or(RecordFacts {
             min_timestamp: self.header.base_timestamp,
@@ -93,13 +94,13 @@ impl CheckedBatch {
         })
     }
 
-    /// The batch at its place in the log. A large payload is shared; a small one is copied behind
-    /// the header, into memory of its own: that costs less than a second buffer does on every way
-    /// it takes, and what is kept of it keeps no buffer of a connection.
+    /// Assigns the batch its offset and leader epoch. A large payload is shared. A small one is
+    /// copied into a new buffer with the header, which is cheaper than passing two buffers around
+    /// and avoids retaining a connection's buffer.
     ///
-    /// With `log_append_time_ms` (LogAppendTime topics) every record gets that time; without, the
-    /// batch is CreateTime and its largest timestamp is the one its records have. Only when that
-    /// changes a field under the CRC is the CRC computed again.
+    /// With `log_append_time_ms` (LogAppendTime topics), every record gets that timestamp.
+    /// Otherwise the batch is CreateTime and its max timestamp is taken from its records. The CRC
+    /// is recomputed only if a field that it covers changes.
     #[must_use]
     pub fn store_at(
         self,
@@ -134,54 +135,55 @@ impl CheckedBatch {
 /// Largest payload that is copied rather than shared.
 const COPIED_BYTES_MAX: usize = 4096;
 
-/// A batch as the log holds it.
+/// A batch as stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct StoredBatch {
     header: BatchHeader,
-    /// The bytes in order: all of them and nothing, or the header and what follows it.
+    /// The batch's bytes: either the entire batch and an empty buffer, or the header and the
+    /// payload.
     parts: [Bytes; 2],
 }
 
 impl StoredBatch {
-    /// The decoded header.
+    /// Returns the decoded header.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The batch in the order it is written; the second part is empty when all of it is in one
-    /// buffer. The header never lies across both.
+    /// Returns the batch's buffers in write order. The second is empty if the first holds the
+    /// entire batch. The header never spans both.
     #[must_use]
     pub fn parts(&self) -> [Bytes; 2] {
         self.parts.clone()
     }
 
-    /// What follows the header, compressed or not.
+    /// Returns the bytes after the header, which may be compressed.
     #[must_use]
     pub fn payload(&self) -> Bytes {
         let [first, second] = &self.parts;
         if second.is_empty() { first.slice(BatchHeader::LENGTH..) } else { second.clone() }
     }
 
-    /// Offset of the first record.
+    /// Returns the offset of the first record.
     #[must_use]
     pub const fn base_offset(&self) -> Offset {
         self.header.base_offset
     }
 
-    /// Offset of the last record.
+    /// Returns the offset of the last record.
     #[must_use]
     pub const fn last_offset(&self) -> Offset {
         self.header.last_offset()
     }
 
-    /// Bytes of the whole batch.
+    /// Returns the size of the batch in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.parts[0].len() + self.parts[1].len()
     }
 
-    /// The whole batch in one piece; copies it.
+    /// Returns the batch as one contiguous buffer, which may require a copy.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         join(&self.parts)
@@ -189,7 +191,7 @@ impl StoredBatch {
 }
 
 impl From<CheckedBatch> for StoredBatch {
-    /// A batch that came with its place, out of a log; shares all of it.
+    /// Converts a batch read from a log, which already has its offset, without copying.
     fn from(batch: CheckedBatch) -> Self {
         Self { header: batch.header, parts: [batch.bytes, Bytes::new()] }
     }
@@ -199,7 +201,7 @@ fn encode_head(header: &BatchHeader) -> Bytes {
     Bytes::copy_from_slice(&header.bytes())
 }
 
-/// The CRC-32C of a batch with this header and payload.
+/// Computes the CRC-32C of a batch with this header and payload.
 fn crc_of(header: &BatchHeader, records: &[u8]) -> u32 {
     let covered = crc32c::crc32c(&header.bytes()[BatchHeader::CRC_START..]);
     crc32c::crc32c_append(covered, records)

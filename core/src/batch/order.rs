@@ -1,12 +1,12 @@
-//! Batches of a log follow each other.
+//! Checks that the batches of a log have contiguous offsets.
 //!
-//! A batch's base offset lies before the range of its CRC, as the leader gives it after the
-//! producer has computed the CRC: rot there shows only in the batch's place among the others.
+//! The CRC does not cover the base offset, because the leader assigns it after the producer has
+//! computed the CRC. A corrupt base offset can only be detected by comparing neighbouring batches.
 
 use super::BatchHeader;
 use crate::types::Offset;
 
-/// Where the next batch of a file may begin.
+/// Tracks the offset at which the next batch of a file may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Order {
     next: Offset,
@@ -16,13 +16,14 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Batches from `first` on, all below `end`; the first one may begin later when that is not
-    /// known to be `exact`. Cleanings have left holes below `holes_end` only.
+    /// Creates a check for batches from `first` up to `end` (exclusive). Unless `exact` is set, the
+    /// first batch may start after `first`. Gaps from compaction are allowed only below
+    /// `holes_end`.
     pub(crate) const fn new(first: Offset, exact: bool, holes_end: Offset, end: Offset) -> Self {
         Self { next: first, is_exact: exact, holes_end, end }
     }
 
-    /// Whether this batch may be the next one.
+    /// Returns whether `batch` is a valid next batch, and advances past it.
     pub(crate) fn admits(&mut self, batch: &BatchHeader) -> bool {
         let is_next = batch.base_offset == self.next;
         let may_be_later = !self.is_exact || self.next < self.holes_end;
@@ -44,28 +45,32 @@ mod tests {
     }
 
     #[test]
-    fn batches_follow_each_other_without_holes_and_below_the_end() {
+    fn batches_must_be_contiguous_and_below_end_offset() {
         let order = Order::new(5, true, 0, 10);
         let admits = |batches: &[BatchHeader]| {
             let mut order = order;
             batches.iter().map(|batch| order.admits(batch)).collect::<alloc::vec::Vec<_>>()
         };
         assert_eq!(admits(&[batch(5, 2), batch(7, 3)]), [true, true]);
-        assert_eq!(admits(&[batch(5, 2), batch(8, 1)]), [true, false], "a hole");
-        assert_eq!(admits(&[batch(5, 2), batch(6, 1)]), [true, false], "over the last one");
-        assert_eq!(admits(&[batch(5, 6)]), [false], "beyond the end");
-        assert_eq!(admits(&[batch(6, 1)]), [false], "not where the file begins");
+        assert_eq!(admits(&[batch(5, 2), batch(8, 1)]), [true, false], "gap");
+        assert_eq!(
+            admits(&[batch(5, 2), batch(6, 1)]),
+            [true, false],
+            "overlaps the previous batch"
+        );
+        assert_eq!(admits(&[batch(5, 6)]), [false], "beyond the end offset");
+        assert_eq!(admits(&[batch(6, 1)]), [false], "does not start at the file's base offset");
         assert_eq!(admits(&[batch(i64::MAX, 2)]), [false]);
     }
 
     #[test]
-    fn a_cleaning_leaves_holes_and_a_position_in_a_file_is_not_an_offset() {
+    fn gaps_are_allowed_in_cleaned_range_and_at_inexact_start() {
         let mut order = Order::new(0, true, 6, 10);
-        assert!(order.admits(&batch(2, 1)), "a hole");
+        assert!(order.admits(&batch(2, 1)), "gap");
         assert!(order.admits(&batch(5, 2)), "another");
-        assert!(!order.admits(&batch(8, 1)), "behind all that was cleaned");
+        assert!(!order.admits(&batch(8, 1)), "gap after the cleaned range");
         let mut order = Order::new(0, false, 0, 10);
-        assert!(order.admits(&batch(4, 1)), "somewhere in the file");
+        assert!(order.admits(&batch(4, 1)), "inexact start offset");
         assert!(!order.admits(&batch(6, 1)));
     }
 }

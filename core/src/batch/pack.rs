@@ -1,6 +1,6 @@
-//! Packing records with the four codecs, as Kafka's own clients frame them.
+//! Compression for the four codecs, using the same framing as Kafka's clients.
 //!
-//! What is packed here was unpacked within the limits before, so nothing is larger than they say.
+//! The input was previously decompressed within the configured limits, so its size is bounded.
 
 use alloc::vec::Vec;
 
@@ -8,19 +8,19 @@ use kacrab_protocol::compression::{gzip, zstd};
 
 use super::Compression;
 
-/// Magic, version 1, oldest version that can read it 1 (`SnappyOutputStream`).
+/// Magic, version 1 and minimum compatible version 1 (`SnappyOutputStream`).
 const XERIAL_HEAD: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
-/// Bytes of a block before packing, as `snappy-java` has them.
+/// The uncompressed block size, as in `snappy-java`.
 const SNAPPY_BLOCK_BYTES: usize = 1 << 15;
-/// Magic, then: version 1 with independent blocks, blocks of 64 KiB at most, and the second byte
-/// of those two bytes' xxHash32 (`Lz4BlockOutputStream`).
+/// Magic, flags (version 1, independent blocks), a maximum block size of 64 KiB, and the header
+/// checksum: the second byte of the xxHash32 of those two bytes (`Lz4BlockOutputStream`).
 const LZ4_HEAD: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
-/// Bytes of a block before packing.
+/// The uncompressed block size.
 const LZ4_BLOCK_BYTES: usize = 1 << 16;
-/// Set in the length of a block that is stored as it is.
+/// The flag in a block's length that marks it as uncompressed.
 const LZ4_RAW_BLOCK: u32 = 0x8000_0000;
 
-/// Packs bytes at the codec's level of choice; `None` when the codec fails.
+/// Compresses `bytes` at the codec's default level. Returns `None` if the codec fails.
 pub(super) fn pack(codec: Compression, bytes: &[u8]) -> Option<Vec<u8>> {
     match codec {
         Compression::None => Some(bytes.to_vec()),
@@ -48,7 +48,7 @@ fn lz4(bytes: &[u8]) -> Vec<u8> {
         let packed = lz4_flex::block::compress(block);
         let (data, raw) =
             if packed.len() < block.len() { (&packed[..], 0) } else { (block, LZ4_RAW_BLOCK) };
-        // A block has at most 64 KiB.
+        // A block is at most 64 KiB, so the cast is lossless.
         out.extend_from_slice(&(data.len() as u32 | raw).to_le_bytes());
         out.extend_from_slice(data);
     }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_packed_unpacks_to_the_same() {
+    fn compressed_data_decompresses_to_original() {
         let noise: Vec<u8> =
             (0..200_000_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         for bytes in [Vec::new(), b"verdict".to_vec(), alloc::vec![7; 200_000], noise] {

@@ -1,11 +1,11 @@
-//! Batches that lie in several buffers, one after the other, as the store hands them out: a
-//! header's buffer and its records', or a piece of a file with many of both.
+//! Helpers for batches spread over consecutive buffers, as the store returns them. A buffer holds a
+//! header, a payload, or a file range with many batches.
 
 use bytes::{Bytes, BytesMut};
 
 use super::BatchHeader;
 
-/// The buffers as one; a single one is shared, not copied.
+/// Concatenates the buffers. A single buffer is shared, not copied.
 #[must_use]
 pub fn join(parts: &[Bytes]) -> Bytes {
     match parts {
@@ -21,14 +21,14 @@ pub fn join(parts: &[Bytes]) -> Bytes {
     }
 }
 
-/// Walks the headers of the batches in the buffers, without looking at the records. A header
-/// never lies across two buffers. Ends at the first that cannot be read.
+/// Iterates over the batch headers in the buffers without parsing the records. A header must not
+/// span two buffers. Stops at the first unreadable header.
 #[must_use]
 pub const fn headers(parts: &[Bytes]) -> Headers<'_> {
     Headers { parts, skip: 0 }
 }
 
-/// See [`headers`].
+/// The iterator returned by [`headers`].
 #[derive(Clone, Debug)]
 pub struct Headers<'a> {
     parts: &'a [Bytes],
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_found_in_split_and_in_whole_buffers() {
+    fn headers_are_found_in_split_and_contiguous_buffers() {
         let [one, two, three] = [batch(1), batch(2), batch(3)];
         let split = one.clone().store_at(0, 0, None).parts();
         let whole = join(&[two.bytes().clone(), three.bytes().clone()]);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_header_ends_the_walk() {
+    fn truncated_header_ends_iteration() {
         let bytes = batch(1).bytes().slice(..30);
         assert_eq!(headers(&[bytes]).count(), 0);
     }

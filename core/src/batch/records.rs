@@ -1,4 +1,4 @@
-//! Walking the records of a batch.
+//! Iteration over the records of a batch, and their validation.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -15,18 +15,18 @@ use super::{
 /// A record's header.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RecordHeader {
-    /// Its name; UTF-8 by convention, unchecked.
+    /// The header key. UTF-8 by convention, but not checked.
     pub key: Bytes,
-    /// Its value.
+    /// The header value.
     pub value: Option<Bytes>,
 }
 
-/// One record; its parts are slices of the batch, or of what it was unpacked to.
+/// A record. Its fields are slices of the batch or of its decompressed payload.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Record {
-    /// Offset less the batch's base offset.
+    /// The offset relative to the batch's base offset.
     pub offset_delta: i32,
-    /// In ms; the batch's largest on LogAppendTime.
+    /// The timestamp in ms. With LogAppendTime, this is the batch's max timestamp.
     pub timestamp: i64,
     /// The key.
     pub key: Option<Bytes>,
@@ -36,7 +36,7 @@ pub struct Record {
     pub headers: Vec<RecordHeader>,
 }
 
-/// The records of a batch, in order. Ends after the first error.
+/// An iterator over the records of a batch. It ends after the first error.
 #[derive(Clone, Debug)]
 pub struct Records {
     header: BatchHeader,
@@ -46,9 +46,9 @@ pub struct Records {
     left: i32,
 }
 
-/// Something whose records can be walked.
+/// A batch whose records can be iterated.
 pub trait HoldsRecords {
-    /// The batch's header and what follows it.
+    /// Returns the batch's header and payload.
     fn header_and_payload(&self) -> (&BatchHeader, Bytes);
 }
 
@@ -64,7 +64,7 @@ impl HoldsRecords for StoredBatch {
     }
 }
 
-/// Walks the records of a batch that was accepted, unpacking them first.
+/// Decompresses an already accepted batch and iterates over its records.
 pub fn records(batch: &impl HoldsRecords) -> Records {
     let (header, payload) = batch.header_and_payload();
     let limit = ScreenLimits::STORED_BATCH_BYTES;
@@ -129,7 +129,7 @@ fn timestamp_of(header: &BatchHeader, delta: i64) -> i64 {
     }
 }
 
-/// The records' bytes as they are without compression.
+/// Returns the decompressed payload.
 fn unpack(header: &BatchHeader, payload: &Bytes, limit: usize) -> Result<Bytes, FaultReason> {
     match header.compression() {
         None => Err(FaultReason::UnknownCodec(header.attributes.codec())),
@@ -142,11 +142,11 @@ fn unpack(header: &BatchHeader, payload: &Bytes, limit: usize) -> Result<Bytes, 
     }
 }
 
-/// Judges every record of a producer's batch (`docs/protocol.md` §2.1, rows 19 and 20) without
-/// building any.
+/// Validates every record of a producer's batch (`docs/protocol.md` §2.1, rows 19 and 20) without
+/// materializing them.
 ///
-/// Stricter than Apache Kafka in one point: it keeps wrong offset deltas of an uncompressed
-/// batch, which gives records offsets they do not have; here they are refused.
+/// This is stricter than Apache Kafka in one respect. Kafka accepts wrong offset deltas in an
+/// uncompressed batch, which gives the records wrong offsets. Verdict rejects them.
 pub(super) fn judge(
     header: &BatchHeader,
     payload: &Bytes,

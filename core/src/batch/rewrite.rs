@@ -1,5 +1,5 @@
-//! Batches that log cleaning writes anew: fewer records, or none, at the same place
-//! (`MemoryRecords.filterTo`, KIP-534).
+//! Rewrites batches for log compaction, with fewer or no records at the same offsets
+//! (`MemoryRecords.filterTo`, KIP-534), and for recompression.
 
 use alloc::vec::Vec;
 
@@ -11,15 +11,16 @@ use super::{
     encode_head, pack,
 };
 
-/// What a batch keeps of its attributes when it is built anew: a delete horizon is not a client's
-/// to set, and the other bits mean nothing yet.
+/// The attribute bits that are retained when a batch is rebuilt. Clients may not set a delete
+/// horizon, and the remaining bits are unused.
 const KEPT: i16 = Attributes::LOG_APPEND_TIME | Attributes::TRANSACTIONAL | Attributes::CONTROL;
 
-/// The batch with these of its records, in its own codec. They keep their offsets and times, and
-/// the batch its range of offsets, its producer and its sequences. With a delete horizon (ms) the
-/// header says until when tombstones, or the marker, stay; without one it keeps what it has.
+/// Rebuilds a batch with a subset of its records, using its original codec. The records keep their
+/// offsets and timestamps, and the batch keeps its offset range, producer and sequences.
+/// `delete_horizon_ms` sets how long tombstones or the marker are retained. If it is `None`, any
+/// existing delete horizon is kept.
 ///
-/// `None` when the batch's codec is unknown or fails, or it would be larger than 2 GiB.
+/// Returns `None` if the codec is unknown or fails, or if the batch would exceed 2 GiB.
 #[must_use]
 pub fn rewrite(
     original: &BatchHeader,
@@ -43,8 +44,8 @@ pub fn rewrite(
     seal(header, packed.into())
 }
 
-/// The batch without records: what holds a producer's sequences, or the end of what was cleaned.
-/// `None` never happens for a header that was read from a log.
+/// Rebuilds a batch without records, to preserve a producer's sequences or the end offset of the
+/// cleaned range. Never returns `None` for a header read from a log.
 #[must_use]
 pub fn emptied(original: &BatchHeader) -> Option<CheckedBatch> {
     let header = BatchHeader {
@@ -56,8 +57,8 @@ pub fn emptied(original: &BatchHeader) -> Option<CheckedBatch> {
     seal(header, Bytes::new())
 }
 
-/// The batch in another codec; `None` when its records do not unpack within the limits, or the
-/// codec fails. What screening found of the records stays true.
+/// Recompresses a batch with another codec, keeping its record summary. Returns `None` if the
+/// records cannot be decompressed within the limits or the codec fails.
 #[must_use]
 pub(crate) fn recompressed(batch: &CheckedBatch, codec: Compression) -> Option<CheckedBatch> {
     let mut header = *batch.header();

@@ -1,24 +1,25 @@
-//! Finding the batches in bytes, and judging the one a producer sent (`docs/protocol.md` §2.1, rows
-//! 1, 5, 11 to 20; `ByteBufferLogInputStream`, `ProduceRequest.validateRecords`, `LogValidator`).
+//! Splits bytes into batches and validates a producer's batch (`docs/protocol.md` §2.1, rows 1, 5
+//! and 11 to 20; Kafka's `ByteBufferLogInputStream`, `ProduceRequest.validateRecords` and
+//! `LogValidator`).
 
 use bytes::Bytes;
 
 use super::records::judge;
 use super::{BatchFault, BatchHeader, CheckedBatch, Compression, FaultReason};
 
-/// What screening found in one partition's record set of a Produce request.
+/// The result of validating one partition's record set in a Produce request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Screened {
-    /// One good batch.
+    /// One valid batch.
     Batch(CheckedBatch),
-    /// No batch at all: null, or too few bytes for one. Answered INVALID_RECORD.
+    /// No batch: the record set is null or too short. The response is INVALID_RECORD.
     Empty,
-    /// Something that is refused; which code it gets depends on the topic too.
+    /// An invalid record set. The error code also depends on the topic.
     Fault(BatchFault),
 }
 
 impl Screened {
-    /// Bytes of what is good.
+    /// Returns the size of the batch in bytes if it is valid, otherwise 0.
     #[must_use]
     pub const fn good_bytes(&self) -> usize {
         match self {
@@ -27,7 +28,8 @@ impl Screened {
         }
     }
 
-    /// Whether the first batch says transactional, good or not (`docs/protocol.md` §2.1, row 1).
+    /// Returns whether the first batch, valid or not, has the transactional flag
+    /// (`docs/protocol.md` §2.1, row 1).
     #[must_use]
     pub const fn is_transactional(&self) -> bool {
         match self {
@@ -37,7 +39,7 @@ impl Screened {
         }
     }
 
-    /// The first batch's header where it could be read.
+    /// Returns the first batch's header, if it could be read.
     #[must_use]
     pub const fn header(&self) -> Option<&BatchHeader> {
         match self {
@@ -48,23 +50,24 @@ impl Screened {
     }
 }
 
-/// How far records are unpacked.
+/// Limits on the decompressed size of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ScreenLimits {
-    /// `max.decompressed.message.bytes`: bytes of one record.
+    /// The maximum size of one record (`max.decompressed.message.bytes`).
     pub max_decompressed_record_bytes: usize,
-    /// Bytes of all records of one batch together: as many as one record may have, and no fewer
-    /// than [`Self::BATCH_BYTES`]. Kafka has no such limit.
+    /// The maximum total size of a batch's records: the larger of the record limit and
+    /// [`Self::BATCH_BYTES`]. Kafka has no such limit.
     pub max_decompressed_batch_bytes: usize,
 }
 
 impl ScreenLimits {
-    /// What the records of a batch may always unpack to, in bytes.
+    /// The decompressed size in bytes that is always allowed for a batch.
     pub const BATCH_BYTES: usize = 128 << 20;
-    /// What those of a stored batch may: it was accepted once, whatever the limit is now.
+    /// The limit for stored batches. They were already accepted, so the current limit does not
+    /// apply.
     pub(super) const STORED_BATCH_BYTES: usize = i32::MAX as usize;
 
-    /// Those of this `max.decompressed.message.bytes`.
+    /// Returns the limits for the given `max.decompressed.message.bytes`.
     #[must_use]
     pub const fn of_record(bytes: usize) -> Self {
         let of_batch = if bytes > Self::BATCH_BYTES { bytes } else { Self::BATCH_BYTES };
@@ -78,18 +81,17 @@ impl Default for ScreenLimits {
     }
 }
 
-/// Least value of the length field that the search for batches goes along with: the record
-/// overhead of magic 0.
+/// The minimum valid value of the length field: the record overhead of magic 0.
 const BATCH_LENGTH_MIN: i32 = 14;
-/// Bytes up to and including the magic.
+/// The number of bytes up to and including the magic byte.
 const HEAD_TO_MAGIC: usize = 17;
 const MAGIC_AT: usize = 16;
 const ATTRIBUTES_AT: usize = 21;
 const MAGIC: i8 = 2;
-/// zstd is known to clients from this Produce version on.
+/// The first Produce version that allows zstd.
 const ZSTD_PRODUCE_VERSION_MIN: i16 = 7;
 
-/// Size of the batch at the front of `bytes`; `None` when it is not complete.
+/// Returns the size of the batch at the start of `bytes`, or `None` if it is incomplete.
 fn next_size(bytes: &[u8]) -> Result<Option<usize>, FaultReason> {
     let Some(length) = bytes.get(8..BatchHeader::LOG_OVERHEAD).and_then(|b| b.try_into().ok())
     else {
@@ -112,7 +114,8 @@ fn next_size(bytes: &[u8]) -> Result<Option<usize>, FaultReason> {
     Ok((size <= bytes.len()).then_some(size))
 }
 
-/// Judges one partition's record set of a Produce request, as far as that needs no topic.
+/// Validates one partition's record set in a Produce request, with all checks that do not depend on
+/// the topic.
 #[must_use]
 pub fn screen(records: Option<Bytes>, produce_version: i16, limits: &ScreenLimits) -> Screened {
     let Some(bytes) = records else {
@@ -136,7 +139,8 @@ pub fn screen(records: Option<Bytes>, produce_version: i16, limits: &ScreenLimit
     }
 }
 
-/// Reads the flag even of a batch that is too short for a header. Magic 0 and 1 have none.
+/// Reads the transactional flag, even if the batch is shorter than a header. Magic 0 and 1 have no
+/// such flag.
 fn says_transactional(first: &[u8]) -> bool {
     first.get(MAGIC_AT) == Some(&MAGIC.cast_unsigned())
         && super::Attributes(attributes(first)).has(super::Attributes::TRANSACTIONAL)
@@ -177,7 +181,7 @@ fn judge_batch(
     Ok(batch)
 }
 
-/// Rows 16 to 18, and the codec, which Kafka looks up before them.
+/// Checks the codec and then rows 16 to 18, in the same order as Kafka.
 fn judge_header(header: &BatchHeader) -> Result<(), FaultReason> {
     if header.compression().is_none() {
         return Err(FaultReason::UnknownCodec(header.attributes.codec()));
@@ -205,22 +209,22 @@ fn check(bytes: Bytes) -> Result<CheckedBatch, FaultReason> {
     Ok(CheckedBatch { header, bytes, facts: None })
 }
 
-/// The batches of a segment or of a fetch's bytes, each with its CRC verified. Ends before an
-/// incomplete batch and after the first damaged one.
+/// An iterator over the batches of a segment or of fetched bytes that verifies each CRC. It ends
+/// before an incomplete batch or after the first corrupt one.
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,
 }
 
 impl Batches {
-    /// What was not read: an incomplete batch; empty after a damaged one.
+    /// Returns the unread bytes, such as an incomplete batch. Empty after a corrupt batch.
     #[must_use]
     pub const fn rest(&self) -> &Bytes {
         &self.rest
     }
 }
 
-/// Walks the batches of a segment or of a fetch's bytes.
+/// Iterates over the batches of a segment or of fetched bytes.
 #[must_use]
 pub const fn batches(bytes: Bytes) -> Batches {
     Batches { rest: bytes }

@@ -1,14 +1,14 @@
-//! Records that need not be written together, spread over batches that a log takes.
+//! Splits records that need not be written atomically into batches within a log's size limit.
 
 use alloc::vec::Vec;
 
 use super::BatchHeader;
 
-/// What a record takes besides its key, at most: length, attributes, deltas, header count.
+/// The maximum size of a tombstone excluding its key: length, attributes, deltas and header count.
 const RECORD_OVERHEAD_BYTES: usize = 21;
 
-/// Spreads tombstones over batches of at most `bytes_max` bytes, in their order. A batch holds at
-/// least one, whatever its size.
+/// Splits tombstones, in order, into batches of at most `bytes_max` bytes. Each batch holds at
+/// least one tombstone, even if that exceeds the limit.
 pub(crate) fn spread<T>(
     tombstones: Vec<T>,
     bytes_max: usize,
@@ -36,7 +36,7 @@ mod tests {
     use crate::batch::BatchBuilder;
 
     #[test]
-    fn every_batch_of_tombstones_keeps_to_the_limit_and_none_is_lost() {
+    fn split_respects_size_limit_and_keeps_all_tombstones() {
         for bytes_max in [0, 61, 150, 500, 16_384] {
             let keys: Vec<Vec<u8>> = (0_u8..100).map(|n| alloc::vec![n; usize::from(n)]).collect();
             let batches = spread(keys.clone(), bytes_max, Vec::len);

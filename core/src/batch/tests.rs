@@ -1,4 +1,4 @@
-//! Batches against Kafka's rules, and against a second decoder.
+//! Tests batches against Kafka's validation rules and against an independent decoder.
 
 use std::string::String;
 use std::vec::Vec;
@@ -31,7 +31,7 @@ fn look(bytes: &[u8]) -> Screened {
     screen(Some(Bytes::copy_from_slice(bytes)), VERSION, &ScreenLimits::default())
 }
 
-/// The batch's bytes with some changed, and the CRC made to fit.
+/// Returns the batch's bytes with `patches` applied and the CRC recomputed.
 fn patched(batch: &CheckedBatch, patches: &[(usize, &[u8])]) -> Vec<u8> {
     let mut bytes = batch.bytes().to_vec();
     for (at, with) in patches {
@@ -42,7 +42,7 @@ fn patched(batch: &CheckedBatch, patches: &[(usize, &[u8])]) -> Vec<u8> {
     bytes
 }
 
-/// The batch with its records replaced by packed ones.
+/// Returns the batch with its payload replaced by the given compressed records.
 fn packed(batch: &CheckedBatch, codec: i16, records: &[u8]) -> Bytes {
     let mut header = *batch.header();
     header.attributes.0 |= codec;
@@ -65,12 +65,12 @@ fn code(screened: &Screened) -> ErrorCode {
 fn fault(screened: Screened) -> BatchFault {
     match screened {
         Screened::Fault(fault) => fault,
-        other => panic!("a fault was expected, not {other:?}"),
+        other => panic!("expected a batch error, got {other:?}"),
     }
 }
 
 #[test]
-fn a_commit_marker_has_kafkas_bytes() {
+fn commit_marker_matches_kafka_bytes() {
     let marker = Marker {
         producer_id: 1,
         producer_epoch: 2,
@@ -109,7 +109,7 @@ fn a_commit_marker_has_kafkas_bytes() {
 }
 
 #[test]
-fn another_decoder_reads_a_marker() {
+fn independent_decoder_reads_marker() {
     let marker = Marker {
         producer_id: 1,
         producer_epoch: 2,
@@ -128,44 +128,44 @@ fn another_decoder_reads_a_marker() {
 }
 
 #[test]
-fn a_data_batch_is_no_marker() {
+fn data_batch_is_not_parsed_as_marker() {
     assert_eq!(parse_marker(&batch_of(&["a"])), None);
 }
 
 #[test]
-fn placing_a_batch_shares_a_large_payload_and_keeps_its_crc() {
+fn store_at_shares_large_payload_and_keeps_crc() {
     let batch = batch_of(&["a", "b"]);
     let stored = batch.clone().store_at(40, 3, None);
     assert_eq!((stored.base_offset(), stored.last_offset()), (40, 41));
     assert_eq!(stored.header().crc, batch.header().crc);
-    assert!(stored.parts()[1].is_empty(), "a small one is copied into one piece");
+    assert!(stored.parts()[1].is_empty(), "a small batch is copied into one buffer");
     let large = BatchBuilder::new(0).record(None, Some(Bytes::from(vec![7; 5_000])), &[]).build();
     assert_eq!(large.clone().store_at(0, 0, None).parts()[1].as_ptr(), large.payload().as_ptr());
-    let again = batches(stored.to_bytes()).next().expect("one").expect("its CRC fits");
+    let again = batches(stored.to_bytes()).next().expect("one").expect("CRC is valid");
     assert_eq!(StoredBatch::from(again), stored);
 }
 
 #[test]
-fn log_append_time_sets_bit_time_and_crc() {
+fn log_append_time_updates_attribute_timestamp_and_crc() {
     let stored = batch_of(&["a", "b"]).store_at(0, 3, Some(77));
     assert_eq!(stored.header().timestamp_type(), TimestampType::LogAppendTime);
-    let decoded = RecordBatchDecoder::decode(&mut stored.to_bytes()).expect("its CRC fits");
+    let decoded = RecordBatchDecoder::decode(&mut stored.to_bytes()).expect("CRC is valid");
     assert_eq!(decoded.records[1].timestamp_type, TheirTimestampType::LogAppend);
     let times: Vec<_> = records(&stored).map(|record| record.expect("reads").timestamp).collect();
     assert_eq!(times, [77, 77]);
 }
 
 #[test]
-fn a_largest_timestamp_that_no_record_has_is_corrected() {
+fn wrong_max_timestamp_is_corrected() {
     let lie = patched(&batch_of(&["a"]), &[(35, &9_999_i64.to_be_bytes())]);
-    let Screened::Batch(batch) = look(&lie) else { panic!("a good batch") };
+    let Screened::Batch(batch) = look(&lie) else { panic!("expected a valid batch") };
     let stored = batch.store_at(0, 0, None);
     assert_eq!(stored.header().max_timestamp, 1_000);
     assert!(batches(stored.to_bytes()).next().expect("one").is_ok());
 }
 
 #[test]
-fn lengths_and_counts_are_answered_as_kafka_answers_them_or_better() {
+fn malformed_lengths_and_counts_get_expected_error_codes() {
     let three = batch_of(&["a", "b", "c"]);
     let one = batch_of(&["abc"]);
     let int = i32::to_be_bytes;
@@ -210,10 +210,10 @@ fn lengths_and_counts_are_answered_as_kafka_answers_them_or_better() {
         ),
         ("no records", BatchBuilder::new(0).build().bytes().to_vec(), ErrorCode::InvalidRecord),
         ("two batches", [one.bytes().as_ref(), one.bytes()].concat(), ErrorCode::InvalidRecord),
-        ("half behind", [one.bytes(), &one.bytes()[..30]].concat(), ErrorCode::None),
-        ("five zeros behind", [one.bytes().as_ref(), &[0; 5]].concat(), ErrorCode::None),
+        ("trailing partial batch", [one.bytes(), &one.bytes()[..30]].concat(), ErrorCode::None),
+        ("five trailing zeros", [one.bytes().as_ref(), &[0; 5]].concat(), ErrorCode::None),
         (
-            "thirty zeros behind",
+            "thirty trailing zeros",
             [one.bytes().as_ref(), &[0; 30]].concat(),
             ErrorCode::CorruptMessage,
         ),
@@ -225,7 +225,7 @@ fn lengths_and_counts_are_answered_as_kafka_answers_them_or_better() {
 }
 
 #[test]
-fn a_batch_cut_anywhere_is_no_batch() {
+fn truncated_batch_is_treated_as_empty() {
     let whole = batch_of(&["abcdef"]);
     for length in 0..whole.size() {
         assert_eq!(look(&whole.bytes()[..length]), Screened::Empty, "{length} bytes");
@@ -234,14 +234,14 @@ fn a_batch_cut_anywhere_is_no_batch() {
 }
 
 #[test]
-fn a_fault_says_when_it_is_answered() {
+fn batch_error_reports_its_scope() {
     let one = BatchBuilder::new(0).producer(7, 0, 0).transactional().record(None, None, &[]);
     let one = one.build();
     let mut bad_crc = one.bytes().to_vec();
     bad_crc[17] ^= 1;
     let found = fault(look(&bad_crc));
     assert_eq!((found.scope(), found.size), (FaultScope::AfterSize, one.size()));
-    assert!(found.transactional, "a wrong CRC does not hide the transaction");
+    assert!(found.transactional, "the transactional flag is reported despite a bad CRC");
     assert_eq!(found.header.map(|header| header.producer_id), Some(7));
 
     let found = fault(look(&patched(&one, &[(0, &[1])])));
@@ -255,7 +255,7 @@ fn a_fault_says_when_it_is_answered() {
 }
 
 #[test]
-fn zstd_needs_produce_7() {
+fn zstd_requires_produce_v7() {
     let one = batch_of(&["abc"]);
     let records = kacrab_protocol::compression::zstd::compress_with_level(&one.payload(), None);
     let bytes = packed(&one, 4, &records.expect("compresses"));
@@ -266,13 +266,13 @@ fn zstd_needs_produce_7() {
 }
 
 #[test]
-fn compressed_records_are_judged_like_plain_ones() {
+fn compressed_records_are_validated_like_uncompressed() {
     let plain = batch_of(&["a", "b"]);
     let gzip = |payload: &[u8]| {
         kacrab_protocol::compression::gzip::compress_with_level(payload, None).expect("compresses")
     };
     let Screened::Batch(good) = look(&packed(&plain, 1, &gzip(&plain.payload()))) else {
-        panic!("a good batch")
+        panic!("expected a valid batch")
     };
     let all: Vec<_> = records(&good).collect::<Result<_, _>>().expect("reads");
     assert_eq!(all, records(&plain).collect::<Result<Vec<_>, _>>().expect("reads"));
@@ -284,7 +284,7 @@ fn compressed_records_are_judged_like_plain_ones() {
 }
 
 #[test]
-fn unpacking_stops_at_its_limits() {
+fn decompression_enforces_batch_and_record_limits() {
     let value = Bytes::from(vec![b'x'; 100_000]);
     let batch = BatchBuilder::new(0).record(None, Some(value), &[]).build();
     let small = kacrab_protocol::compression::gzip::compress_with_level(&batch.payload(), None);
@@ -298,7 +298,7 @@ fn unpacking_stops_at_its_limits() {
 }
 
 #[test]
-fn batches_end_before_an_incomplete_one_and_after_a_damaged_one() {
+fn batch_iterator_stops_at_incomplete_or_corrupt_batch() {
     let one = batch_of(&["a"]);
     let two = [one.bytes().as_ref(), one.bytes()].concat();
     let mut cut = batches(Bytes::copy_from_slice(&two[..two.len() - 1]));
@@ -349,10 +349,10 @@ fn unhex(text: &str) -> Bytes {
 }
 
 #[test]
-fn what_kafka_compressed_is_read_and_passes_the_screen() {
+fn batches_compressed_by_kafka_are_readable_and_valid() {
     for (codec, text) in WRITTEN_BY_KAFKA {
         let bytes = unhex(text);
-        let batch = batches(bytes.clone()).next().expect("one").expect("its CRC fits");
+        let batch = batches(bytes.clone()).next().expect("one").expect("CRC is valid");
         assert_eq!(batch.header().compression(), Some(codec));
         let all: Vec<_> = records(&batch).collect::<Result<_, _>>().expect("reads");
         assert_eq!(all.len(), 5, "{codec:?}");
@@ -380,7 +380,7 @@ fn any_record() -> impl Strategy<Value = AnyRecord> {
 
 proptest! {
     #[test]
-    fn what_is_built_is_read_by_us_and_by_another_decoder(
+    fn built_batch_is_read_by_both_decoders(
         all in prop::collection::vec(any_record(), 1..20),
         sequence in 0..i32::MAX,
     ) {
@@ -435,7 +435,7 @@ proptest! {
 }
 
 #[test]
-fn a_batch_in_another_codec_has_the_same_records_and_facts() {
+fn recompression_preserves_records_and_summary() {
     let mut builder = BatchBuilder::new(1_000).producer(7, 1, 5);
     for _ in 0..5 {
         builder.push(Some(b"key"), Some(&[9; 200]), &[]);
@@ -458,10 +458,12 @@ fn a_batch_in_another_codec_has_the_same_records_and_facts() {
 }
 
 #[test]
-fn a_batch_in_another_codec_has_no_attributes_that_a_client_may_not_set() {
+fn recompression_clears_attributes_clients_may_not_set() {
     let plain = batch_of(&["a", "b"]);
     let bytes = patched(&plain, &[(21, &0x7fd0_i16.to_be_bytes())]);
-    let Screened::Batch(odd) = look(&bytes) else { panic!("Kafka takes it") };
+    let Screened::Batch(odd) = look(&bytes) else {
+        panic!("expected the batch to be accepted, as in Kafka")
+    };
     let packed = recompressed(&odd, Compression::of(1).unwrap()).unwrap();
     assert_eq!(packed.header().attributes.0, Attributes::TRANSACTIONAL | 1);
 }

@@ -1,15 +1,15 @@
-//! One record within a batch: varints, lengths, null and absent.
+//! Zero-copy parsing of a single record within a batch.
 //!
 //! Layout (`docs/protocol.md` §9.1): varint length, int8 attributes, varlong timestamp delta,
-//! varint offset delta, key and value with varint lengths (-1 is null), varint number of headers,
-//! headers. The length must be filled exactly (`DefaultRecord.readFrom`).
+//! varint offset delta, key and value with varint lengths (-1 is null), varint header count,
+//! headers. The fields must add up to exactly the length (`DefaultRecord.readFrom`).
 
 use core::ops::Range;
 
-/// Bytes of the smallest record, its length field included.
+/// The size of the smallest record, including its length field.
 const RECORD_BYTES_MIN: usize = 7;
 
-/// A place to read from; positions count from the start of the records.
+/// A read cursor. Positions are relative to the start of the records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cursor<'a> {
     bytes: &'a [u8],
@@ -17,7 +17,7 @@ pub(super) struct Cursor<'a> {
     end: usize,
 }
 
-/// Where the parts of a record lie.
+/// The parsed fields of a record, with byte ranges for its key, value and headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RecordView {
     pub(super) body_length: usize,
@@ -26,7 +26,7 @@ pub(super) struct RecordView {
     pub(super) key: Option<Range<usize>>,
     pub(super) value: Option<Range<usize>>,
     pub(super) header_count: usize,
-    /// Where the headers begin; walk them with [`Cursor::header`].
+    /// The byte range of the headers. Read them with [`Cursor::header`].
     pub(super) headers: Range<usize>,
 }
 
@@ -35,7 +35,7 @@ impl<'a> Cursor<'a> {
         Self { bytes, at, end: bytes.len() }
     }
 
-    /// A cursor over a part of `bytes`.
+    /// Creates a cursor over a range of `bytes`.
     pub(super) const fn within(bytes: &'a [u8], part: Range<usize>) -> Self {
         Self { bytes, at: part.start, end: part.end }
     }
@@ -69,13 +69,13 @@ impl<'a> Cursor<'a> {
         None
     }
 
-    /// A zigzag varint of 32 bits.
+    /// Reads a 32-bit zigzag varint.
     pub(super) fn varint(&mut self) -> Option<i32> {
         let raw = self.unsigned(5)? as u32;
         Some((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
     }
 
-    /// A zigzag varint of 64 bits.
+    /// Reads a 64-bit zigzag varint.
     pub(super) fn varlong(&mut self) -> Option<i64> {
         let raw = self.unsigned(10)?;
         Some((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
@@ -91,7 +91,7 @@ impl<'a> Cursor<'a> {
         Some(range)
     }
 
-    /// Bytes with a length before them; the inner `None` is null.
+    /// Reads length-prefixed bytes. The inner `None` means null.
     pub(super) fn nullable(&mut self) -> Option<Option<Range<usize>>> {
         match self.varint()? {
             length if length < 0 => Some(None),
@@ -99,13 +99,13 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// One header: its key, which may not be null, and its value.
+    /// Reads one header: a non-null key and a nullable value.
     pub(super) fn header(&mut self) -> Option<(Range<usize>, Option<Range<usize>>)> {
         let key = self.nullable()??;
         Some((key, self.nullable()?))
     }
 
-    /// The next record; `None` when it is malformed.
+    /// Reads the next record. Returns `None` if it is malformed.
     pub(super) fn record(&mut self) -> Option<RecordView> {
         let body_length = usize::try_from(self.varint()?).ok()?;
         let body = self.skip(body_length)?;
@@ -139,7 +139,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Whether so many bytes can hold so many records.
+/// Returns whether `bytes` bytes are enough for `records` records.
 pub(super) const fn can_hold(bytes: usize, records: usize) -> bool {
     records <= bytes / RECORD_BYTES_MIN
 }
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn varints_are_zigzag() {
+    fn varints_use_zigzag_encoding() {
         for (bytes, value) in [
             (&[0][..], 0),
             (&[1], -1),
@@ -163,13 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn a_varint_of_more_than_five_bytes_is_none() {
+    fn overlong_or_truncated_varint_is_rejected() {
         assert_eq!(Cursor::new(&[0x80, 0x80, 0x80, 0x80, 0x80, 0], 0).varint(), None);
         assert_eq!(Cursor::new(&[0x80], 0).varint(), None);
     }
 
     #[test]
-    fn a_record_must_fill_its_length() {
+    fn record_fields_must_match_record_length() {
         let good = [0x0e, 0, 0, 0, 1, 2, b'v', 0];
         assert!(Cursor::new(&good, 0).record().is_some());
         for length in [0x0c, 0x10, 1, 0, 3] {

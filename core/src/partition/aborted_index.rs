@@ -1,8 +1,9 @@
-//! The aborted transactions of a partition, as its readers need them (`docs/protocol.md` §8.2).
+//! The index of a partition's aborted transactions, used for Fetch responses (`docs/protocol.md`
+//! §8.2).
 //!
-//! Entries are in the order of their markers, as in Kafka's `.txnindex`. Kafka answers in that
-//! order too; clients that trust the order of the list then show aborted records, so the answer
-//! here is ascending by first offset.
+//! Entries are stored in marker order, as in Kafka's `.txnindex`. Kafka also returns them in that
+//! order, which makes clients that assume a sorted list expose aborted records. Verdict therefore
+//! sorts the response by first offset.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -12,33 +13,33 @@ use crate::types::{Offset, ProducerId};
 /// One aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AbortedTxn {
-    /// Whose it was.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// Offset of its first record.
     pub first_offset: Offset,
     /// Offset of its ABORT marker.
     pub last_offset: Offset,
-    /// Last stable offset as of the marker: the first offset of the oldest transaction still
-    /// open, or the offset behind the marker.
+    /// The last stable offset at the time of the marker: the first offset of the oldest transaction
+    /// still open, or else the offset after the marker.
     pub last_stable_offset: Offset,
 }
 
-/// The aborted transactions whose markers are in the log, ascending by marker.
+/// The aborted transactions whose markers are in the log, in marker order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct AbortedIndex {
     entries: VecDeque<AbortedTxn>,
-    /// Markers below this offset were handed out by `drain_below`.
+    /// Entries with a marker below this offset have been returned by `drain_below`.
     drained: Offset,
 }
 
 impl AbortedIndex {
-    /// The entries, ascending by marker.
+    /// Iterates over the entries in marker order.
     #[cfg(test)]
     pub(super) fn iter(&self) -> impl Iterator<Item = &AbortedTxn> {
         self.entries.iter()
     }
 
-    /// Entries that a store already has; they are not handed out again.
+    /// Creates an index from entries that the store already has. They are not drained again.
     pub(super) fn recovered(entries: impl Iterator<Item = AbortedTxn>, log_end: Offset) -> Self {
         let mut index = Self::default();
         entries.for_each(|entry| index.push(entry));
@@ -46,34 +47,35 @@ impl AbortedIndex {
         index
     }
 
-    /// Adds the entry of a new marker; one that is not above the last is known already.
+    /// Adds the entry for a new marker. An entry that is not after the last one is a duplicate and
+    /// is ignored.
     pub(super) fn push(&mut self, entry: AbortedTxn) {
         if self.entries.back().is_none_or(|last| last.last_offset < entry.last_offset) {
             self.entries.push_back(entry);
         }
     }
 
-    /// Takes back the entries of markers at or above an offset.
+    /// Removes the entries with a marker at or above `offset`.
     pub(super) fn truncate(&mut self, offset: Offset) {
         while self.entries.back().is_some_and(|last| last.last_offset >= offset) {
             self.entries.pop_back();
         }
     }
 
-    /// Forgets transactions that no fetch from `log_start` on can meet.
+    /// Removes the entries that no fetch at or above `log_start` can overlap.
     pub(super) fn forget_below(&mut self, log_start: Offset) {
         while self.entries.front().is_some_and(|first| first.last_offset < log_start) {
             self.entries.pop_front();
         }
     }
 
-    /// Of the entries with a marker below `end` these are left.
+    /// Replaces the entries with a marker below `end`.
     pub(super) fn replace_below(&mut self, end: Offset, left: Vec<AbortedTxn>) {
         let above = self.entries.split_off(self.entries.partition_point(|it| it.last_offset < end));
         self.entries = left.into_iter().chain(above).collect();
     }
 
-    /// Entries with a marker below `offset` that were not handed out yet.
+    /// Returns the entries with a marker below `offset` that have not been drained yet.
     pub(super) fn drain_below(&mut self, offset: Offset) -> Vec<AbortedTxn> {
         let from = self.entries.partition_point(|entry| entry.last_offset < self.drained);
         let to = self.entries.partition_point(|entry| entry.last_offset < offset);
@@ -81,13 +83,14 @@ impl AbortedIndex {
         self.entries.range(from..to.max(from)).copied().collect()
     }
 
-    /// Hands out from `offset` on, so that a rebuilt part of the index reaches its file.
+    /// Makes entries from `offset` on drainable again, so that a rebuilt part of the index is
+    /// written to its file.
     pub(super) fn undrain_from(&mut self, offset: Offset) {
         self.drained = self.drained.min(offset);
     }
 
-    /// Every transaction with its marker at or above `fetch_offset` and its first record below
-    /// `upper_bound`, ascending by first offset.
+    /// Returns the transactions with a marker at or above `fetch_offset` and a first record below
+    /// `upper_bound`, sorted by first offset.
     pub(super) fn overlapping(&self, fetch_offset: Offset, upper_bound: Offset) -> Vec<AbortedTxn> {
         let from = self.entries.partition_point(|entry| entry.last_offset < fetch_offset);
         let mut found = Vec::new();
@@ -95,7 +98,7 @@ impl AbortedIndex {
             if entry.first_offset < upper_bound {
                 found.push(*entry);
             }
-            // Whatever ended later began at or above this.
+            // All transactions that ended later started at or above this last stable offset.
             if entry.last_stable_offset >= upper_bound {
                 break;
             }
@@ -115,7 +118,7 @@ mod tests {
         AbortedTxn { producer_id: 2, first_offset: 1, last_offset: 2, last_stable_offset: 0 };
 
     #[test]
-    fn the_list_is_ascending_by_first_offset_though_markers_came_the_other_way() {
+    fn aborted_list_is_sorted_by_first_offset() {
         let mut index = AbortedIndex::default();
         index.push(Q);
         index.push(P);
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_handed_out_once_and_only_when_its_marker_is_below_the_offset() {
+    fn entry_is_drained_once_when_marker_is_below_offset() {
         let mut index = AbortedIndex::default();
         index.push(Q);
         index.push(P);
@@ -137,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_whose_marker_is_right_behind_what_was_cleaned_stays() {
+    fn entry_with_marker_at_end_of_cleaned_range_is_kept() {
         let mut index = AbortedIndex::default();
         index.push(Q);
         index.push(P);
@@ -148,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_below_the_logs_start_is_forgotten_and_nothing_else() {
+    fn only_entries_below_log_start_are_removed() {
         let mut index = AbortedIndex::default();
         index.push(Q);
         index.push(P);
         index.forget_below(Q.last_offset);
-        assert_eq!(index.overlapping(0, 4), [P, Q], "a marker at the start is there still");
+        assert_eq!(index.overlapping(0, 4), [P, Q], "a marker at the log start offset is kept");
         index.forget_below(P.last_offset);
         assert_eq!(index.overlapping(0, 4), [P]);
     }

@@ -1,5 +1,5 @@
-//! Appending data and markers: the checks in Kafka's order, then the change (`docs/protocol.md`
-//! §2.1 rows 12 and 19 to 25, 2.2, 2.3, 2.5, 6.4; `UnifiedLog.append`).
+//! Appends data batches and markers. The checks run in Kafka's order before any state changes
+//! (`docs/protocol.md` §2.1 rows 12 and 19 to 25, §2.2, §2.3, §2.5, §6.4; `UnifiedLog.append`).
 
 use super::error::AppendError;
 use super::producers::ProducerEntry;
@@ -10,48 +10,48 @@ use crate::batch::{BatchHeader, CheckedBatch, StoredBatch, control_batch, recomp
 use crate::mark;
 use crate::types::{Decision, Marker, Offset, ProducerEpoch, ProducerId};
 
-/// Who appends.
+/// The source of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Origin {
-    /// A client's Produce.
+    /// A client's Produce request.
     Client,
-    /// A coordinator of this node: no sequences, no duplicates.
+    /// A coordinator on this node. Sequence and duplicate checks are skipped.
     Coordinator,
 }
 
-/// A batch that has got its place and is to be written there.
+/// A batch that has been assigned offsets and must now be written.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NewBatch {
-    /// What to write.
+    /// The batch to write.
     pub batch: StoredBatch,
     /// Offset of its first record.
     pub base_offset: Offset,
     /// Offset of its last record.
     pub last_offset: Offset,
-    /// The time the broker gave the records, in ms; -1 on CreateTime.
+    /// The log append time in ms, or -1 with CreateTime.
     pub log_append_time_ms: i64,
 }
 
-/// What became of a data batch.
+/// The outcome of appending a data batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Appended {
-    /// It is new.
+    /// The batch is new.
     New(NewBatch),
-    /// It is in the log already, though perhaps not persisted yet; the answer waits for
-    /// `last_offset` as the first one did.
+    /// The batch is already in the log, though possibly not yet persisted. The response waits for
+    /// `last_offset`, like that of the original request.
     Duplicate {
         /// Offset of its first record.
         base_offset: Offset,
         /// Offset of its last record.
         last_offset: Offset,
-        /// Its largest timestamp, in ms, which Kafka answers as the log append time, on
-        /// CreateTime topics too.
+        /// Its max timestamp in ms. Kafka returns this as the log append time, even on CreateTime
+        /// topics.
         timestamp_ms: i64,
     },
 }
 
 impl Appended {
-    /// Offset of its first record.
+    /// Returns the offset of the batch's first record.
     #[must_use]
     pub const fn base_offset(&self) -> Offset {
         match self {
@@ -62,11 +62,11 @@ impl Appended {
 }
 
 impl Partition {
-    /// Judges a data batch and gives it its place at the end of the log.
+    /// Validates a data batch and assigns it offsets at the end of the log.
     ///
     /// # Errors
     ///
-    /// An [`AppendError`] when it is refused; the log is as it was then.
+    /// Returns an [`AppendError`] if the batch is rejected. The log is unchanged in that case.
     pub fn append(
         &mut self,
         now_ms: i64,
@@ -121,13 +121,13 @@ impl Partition {
         Ok(Appended::New(new))
     }
 
-    /// Judges a marker (`docs/protocol.md` §6.4) and gives its control batch its place at the end
-    /// of the log.
+    /// Validates a marker (`docs/protocol.md` §6.4) and assigns its control batch the next offset.
     ///
     /// # Errors
     ///
-    /// [`AppendError::InvalidProducerEpoch`] or [`AppendError::CoordinatorFenced`] when it is
-    /// refused; nothing has changed then.
+    /// Returns an [`AppendError`], usually [`AppendError::InvalidProducerEpoch`] or
+    /// [`AppendError::CoordinatorFenced`], if the marker is rejected. The partition is unchanged in
+    /// that case.
     pub fn append_marker(&mut self, now_ms: i64, marker: &Marker) -> Result<NewBatch, AppendError> {
         let known = self.producers.get(&marker.producer_id).copied();
         let mut entry = known.unwrap_or(ProducerEntry::UNKNOWN);
@@ -155,15 +155,16 @@ impl Partition {
         Ok(NewBatch { batch, base_offset, last_offset: base_offset, log_append_time_ms: -1 })
     }
 
-    /// Begins the verification of a transaction before its first write here (`docs/protocol.md`
+    /// Starts verifying a transaction before its first write to this partition (`docs/protocol.md`
     /// §7.2).
     ///
-    /// `supports_epoch_bump` says that the client speaks transaction version 2, for which the
-    /// coordinator is asked even when verification is off: asking is how the partition is added.
+    /// `supports_epoch_bump` means that the client uses transaction version 2. The coordinator is
+    /// then contacted even if verification is disabled, because that request also adds the
+    /// partition to the transaction.
     ///
     /// # Errors
     ///
-    /// [`AppendError::InvalidProducerEpoch`] when the producer was fenced here.
+    /// Returns [`AppendError::InvalidProducerEpoch`] if the producer is fenced on this partition.
     pub fn begin_verification(
         &mut self,
         now_ms: i64,
@@ -190,7 +191,8 @@ impl Partition {
         )))
     }
 
-    /// The batch in the codec that the topic wants; its size is judged again, as in Kafka.
+    /// Recompresses the batch with the topic's codec if necessary, and checks its size again, as
+    /// Kafka does.
     fn in_topics_codec(&self, batch: &CheckedBatch) -> Result<CheckedBatch, AppendError> {
         match self.config.compression {
             Some(codec) if batch.header().compression() != Some(codec) => {
@@ -220,8 +222,8 @@ impl Partition {
         Ok(())
     }
 
-    /// `docs/protocol.md` §2.1, row 24: outside a transaction of its epoch a transactional batch
-    /// must be verified.
+    /// Checks that a transactional batch was verified, unless a transaction with its epoch is
+    /// already open (`docs/protocol.md` §2.1, row 24).
     fn judge_transaction(
         &self,
         header: &BatchHeader,
@@ -240,7 +242,7 @@ impl Partition {
         Ok(())
     }
 
-    /// `docs/protocol.md` §2.2.
+    /// Checks the producer epoch and sequence (`docs/protocol.md` §2.2).
     fn judge_sequence(
         &self,
         header: &BatchHeader,
@@ -267,7 +269,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The time that the topic wants records to have, if it is the broker's.
+    /// Returns the timestamp to assign if the topic uses LogAppendTime.
     fn append_time(&self, now_ms: i64) -> Option<i64> {
         (self.config.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms)
     }
@@ -310,7 +312,7 @@ impl Partition {
         self.undo.push_back(Undo { last_offset: stored.last_offset(), producer });
     }
 
-    /// Adds a data batch to its producer's entry, and the transaction it opens.
+    /// Adds a data batch to its producer's entry, and opens a transaction if the batch starts one.
     pub(super) fn add_data(
         &mut self,
         entry: &mut ProducerEntry,
@@ -327,7 +329,8 @@ impl Partition {
         }
     }
 
-    /// A marker at `marker_offset` ends the transaction with this first offset, if there is one.
+    /// Completes the transaction starting at `first_offset`, if there is one, with the marker at
+    /// `marker_offset`.
     pub(super) fn complete(
         &mut self,
         producer_id: ProducerId,

@@ -1,12 +1,12 @@
-//! Where producers may begin in a log that never held a record.
+//! Tracks the sequences that producers may start at in a log that has never held a record.
 //!
-//! Sequence 0 always will do. A higher one has overtaken another batch (KAFKA-15591), unless it is
-//! known what became of those before it: they went to a log of the same name that was deleted, or
-//! this log refused them for good. So a producer goes on where it left off, and of two batches in
-//! flight the second still waits for the first.
+//! Sequence 0 is always accepted. A higher sequence means that the batch overtook an earlier one
+//! (KAFKA-15591), unless the earlier batches are accounted for: they went to a deleted log of the
+//! same name, or this log rejected them permanently. A producer can therefore continue its
+//! sequence, while the second of two in-flight batches still cannot overtake the first.
 //!
-//! After a restart nobody knows where the producers of a deleted log were. Then any sequence is
-//! taken, as Apache Kafka does always.
+//! The producer state of a deleted log does not survive a restart. After that, any sequence is
+//! accepted, as Apache Kafka always does.
 
 use alloc::collections::BTreeMap;
 
@@ -16,39 +16,40 @@ use crate::batch::BatchHeader;
 use crate::mark;
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// Where one producer may begin.
+/// The range of sequences that one producer may start at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Beginning {
     producer_epoch: ProducerEpoch,
-    /// The first sequence that may come again: the deleted log took it, but the answer may have
-    /// been lost with the topic.
+    /// The lowest sequence that may be retried. The deleted log accepted it, but the response may
+    /// have been lost when the topic was deleted.
     first: i32,
-    /// The sequence that was to follow.
+    /// The next expected sequence.
     next: i32,
     timestamp_ms: i64,
 }
 
-/// Where the producers of one log may begin in it.
+/// The sequences that the producers of one log may start at.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Beginnings {
     known: BTreeMap<ProducerId, Beginning>,
-    /// There was a log of this name, and it is forgotten who wrote to it.
+    /// Whether any sequence is accepted, because an earlier log had this name and its producer
+    /// state is lost.
     anywhere: bool,
 }
 
 impl Beginnings {
-    /// In a log whose name is new.
+    /// The value for a log whose name was not used before.
     pub const NONE: Self = Self { known: BTreeMap::new(), anywhere: false };
-    /// In the successor of a log that nobody remembers.
+    /// The value for the successor of a log whose producer state is lost.
     pub const ANYWHERE: Self = Self { known: BTreeMap::new(), anywhere: true };
 
-    /// How many producers it names.
+    /// Returns the number of tracked producers.
     #[must_use]
     pub fn producers(&self) -> usize {
         self.known.len()
     }
 
-    /// Whether a producer that this log does not know may begin with this batch.
+    /// Returns whether a producer unknown to this log may start with this batch.
     pub(super) fn accept(&self, batch: &BatchHeader) -> bool {
         if batch.base_sequence == 0 || self.anywhere {
             return true;
@@ -61,7 +62,7 @@ impl Beginnings {
         })
     }
 
-    /// A batch was refused for good. What follows it may come.
+    /// Records that a batch was permanently rejected, so that the next sequence is accepted.
     fn refused(&mut self, now_ms: i64, batch: &BatchHeader) {
         if !self.accept(batch) || self.anywhere {
             return;
@@ -95,7 +96,8 @@ impl Beginning {
 }
 
 impl Partition {
-    /// Where its producers may begin in the next log of this name.
+    /// Returns the sequences that this partition's producers may start at in the next log of the
+    /// same name.
     #[must_use]
     pub fn beginnings_of_successor(mut self) -> Beginnings {
         let behind = |(id, entry): (&ProducerId, &ProducerEntry)| {
@@ -105,15 +107,15 @@ impl Partition {
         self.beginnings
     }
 
-    /// Says where producers may begin while the log never held a record.
+    /// Sets the sequences that producers may start at, if the log has never held a record.
     pub fn succeed(&mut self, beginnings: Beginnings) {
         if self.log_end == 0 {
             self.beginnings = beginnings;
         }
     }
 
-    /// Notes that a batch was refused, if its producer will not send it again: one that is too
-    /// large comes again in parts, unless it is a single record.
+    /// Records a rejected batch if the producer will not retry it. An oversized batch is split and
+    /// retried, unless it has a single record.
     pub(super) fn note_refusal(&mut self, now_ms: i64, batch: &BatchHeader, error: &AppendError) {
         let is_final = match error {
             AppendError::InvalidRecords { .. } => true,
@@ -128,7 +130,8 @@ impl Partition {
         }
     }
 
-    /// Forgets what is as old as a producer that would be forgotten, and all once it is of no use.
+    /// Removes entries older than `producer.id.expiration.ms`, or all entries once the log has a
+    /// persisted record.
     pub(super) fn expire_beginnings(&mut self, now_ms: i64) {
         if self.high_watermark > 0 {
             self.beginnings = Beginnings::NONE;

@@ -1,4 +1,4 @@
-//! What log cleaning needs of a partition, and what it leaves of one.
+//! The partition state that the log cleaner reads and updates.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -7,9 +7,9 @@ use super::{AbortedTxn, Partition, ProducerEntry};
 use crate::types::{Offset, ProducerEpoch, ProducerId};
 
 impl Partition {
-    /// The last offsets of all batches that a producer is remembered by, now or after appends
-    /// that are not persisted were taken back; and the epochs of producers that are remembered by
-    /// a marker alone.
+    /// Returns the last offsets of all batches retained in producer state, and the epochs of
+    /// producers known only from a marker. Both include the state that a rollback of unpersisted
+    /// appends would restore.
     #[must_use]
     pub fn remembered(&self) -> (BTreeSet<Offset>, BTreeMap<ProducerId, ProducerEpoch>) {
         let (mut batches, mut fenced) = (BTreeSet::new(), BTreeMap::new());
@@ -28,9 +28,9 @@ impl Partition {
         (batches, fenced)
     }
 
-    /// The log below `end` was cleaned: of the aborted transactions whose markers are there, these
-    /// are left. A list that named others would have readers drop what the same producer committed
-    /// later, as no marker ends them.
+    /// Updates the aborted index after the log below `end` was cleaned. Of the transactions with
+    /// markers in that range, only the given ones remain. Listing a transaction whose marker was
+    /// removed would make consumers drop the same producer's later committed records.
     pub fn cleaned(&mut self, end: Offset, left: Vec<AbortedTxn>) {
         self.aborted.replace_below(end, left);
     }

@@ -1,20 +1,20 @@
-//! The settings of a topic that its partitions' logs obey (Kafka's `LogConfig`).
+//! The topic configuration that applies to a partition's log (Kafka's `LogConfig`).
 
 use crate::batch::Compression;
 pub use crate::batch::TimestampType;
 
-/// A topic's settings, as far as appends and reads look at them.
+/// The topic configuration used by appends, reads, retention and compaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LogConfig {
-    /// `max.message.bytes`: bytes of a batch.
+    /// `max.message.bytes`: the maximum size of a batch.
     pub max_message_bytes: i32,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`: how far a record may lie in the past.
+    /// `message.timestamp.before.max.ms`: how far in the past a record's timestamp may be.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`: how far a record may lie in the future.
+    /// `message.timestamp.after.max.ms`: how far in the future a record's timestamp may be.
     pub timestamp_after_max_ms: i64,
-    /// `min.insync.replicas`; with one replica every value above 1 refuses acks=all.
+    /// `min.insync.replicas`. With one replica, any value above 1 rejects acks=all.
     pub min_insync_replicas: i32,
     /// `transaction.partition.verification.enable`.
     pub verification_enabled: bool,
@@ -24,28 +24,29 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// Whether `cleanup.policy` contains `compact`, so that every record needs a key.
     pub compacted: bool,
-    /// `compression.type`; `None` keeps what the producer chose.
+    /// `compression.type`; `None` keeps the producer's codec.
     pub compression: Option<Compression>,
     /// Whether `cleanup.policy` contains `delete`, so that retention applies.
     pub deleted: bool,
-    /// `retention.ms`; negative for any age.
+    /// `retention.ms`; negative for no limit.
     pub retention_ms: i64,
-    /// `retention.bytes`; negative for any size.
+    /// `retention.bytes`; negative for no limit.
     pub retention_bytes: i64,
-    /// `segment.ms`, and with compaction not more than `max.compaction.lag.ms`.
+    /// `segment.ms`, capped at `max.compaction.lag.ms` for compacted topics.
     pub segment_ms: i64,
-    /// `delete.retention.ms`: how long tombstones and markers stay after they could go.
+    /// `delete.retention.ms`: how long tombstones and markers are retained after they become
+    /// removable.
     pub delete_retention_ms: i64,
-    /// `min.compaction.lag.ms`: how long a record is safe from compaction.
+    /// `min.compaction.lag.ms`: the minimum time a record remains uncompacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: how long a record may wait for it.
+    /// `max.compaction.lag.ms`: the maximum time a record remains ineligible for compaction.
     pub max_compaction_lag_ms: i64,
     /// `min.cleanable.dirty.ratio` in millionths.
     pub min_cleanable_dirty_ppm: u32,
 }
 
 impl Default for LogConfig {
-    /// Apache Kafka's defaults.
+    /// Returns Apache Kafka's defaults.
     fn default() -> Self {
         Self {
             max_message_bytes: 1_048_588,

@@ -1,22 +1,22 @@
-//! What a partition tells about its producers (DescribeProducers, `docs/protocol.md` §8.5).
+//! Describes a partition's producers (DescribeProducers, `docs/protocol.md` §8.5).
 
 use super::{Partition, ProducerEntry};
 use crate::types::{Offset, ProducerId};
 
-/// One producer of a partition, in the fields of DescribeProducers.
+/// The state of one producer on a partition, as reported by DescribeProducers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerDescription {
-    /// Who.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// Its epoch in the partition.
     pub producer_epoch: i32,
-    /// Sequence of its last record, -1 when no batch is remembered.
+    /// Sequence of its last record, or -1 if no batch is retained.
     pub last_sequence: i32,
     /// Time of its last batch or marker, in ms.
     pub last_timestamp_ms: i64,
-    /// Epoch of the coordinator of its last marker, -1 before the first.
+    /// Coordinator epoch of its last marker, or -1 if there has been none.
     pub coordinator_epoch: i32,
-    /// First offset of its open transaction, -1 without one.
+    /// First offset of its open transaction, or -1 if there is none.
     pub current_txn_start_offset: Offset,
 }
 
@@ -34,12 +34,13 @@ impl ProducerDescription {
 }
 
 impl Partition {
-    /// The producers that the partition remembers, ascending by producer id.
+    /// Iterates over the partition's producers in ascending order of producer id.
     pub fn producers(&self) -> impl Iterator<Item = ProducerDescription> + '_ {
         self.producers.iter().map(|(id, entry)| ProducerDescription::of(*id, entry))
     }
 
-    /// The producer of the oldest open transaction, which holds the last stable offset.
+    /// Returns the producer of the oldest open transaction, which holds back the last stable
+    /// offset.
     #[must_use]
     pub fn holder(&self) -> Option<ProducerDescription> {
         let id = self.transactions.oldest_producer()?;

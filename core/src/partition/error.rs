@@ -1,102 +1,104 @@
-//! Why a partition refuses something; `error_codes.rs` gives each its Kafka code.
+//! Errors for rejected appends. `error_codes.rs` maps them to Kafka error codes.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// What is wrong with one record of a refused batch (`record_errors`, Produce v8 and newer).
+/// The error for one record of a rejected batch (`record_errors`, Produce v8 and later).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RecordError {
     /// The record's index in the batch.
     pub index: i32,
-    /// What is wrong, in Kafka's words.
+    /// The error message, identical to Kafka's.
     pub message: String,
 }
 
-/// Why a batch or a marker was not appended. Nothing has changed.
+/// The error for a batch or marker that was not appended. The partition is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum AppendError {
-    /// The batch is above `max.message.bytes`.
-    #[error("the batch has {size} bytes, more than max.message.bytes = {max}")]
+    /// The batch exceeds `max.message.bytes`.
+    #[error("batch of {size} bytes exceeds max.message.bytes ({max})")]
     MessageTooLarge {
-        /// Bytes of the batch.
+        /// The batch size in bytes.
         size: usize,
         /// The topic's limit.
         max: i32,
     },
     /// The batch does not fit into a segment.
-    #[error("the batch has {size} bytes, more than segment.bytes = {segment_bytes}")]
+    #[error("batch of {size} bytes exceeds segment.bytes ({segment_bytes})")]
     RecordListTooLarge {
-        /// Bytes of the batch.
+        /// The batch size in bytes.
         size: usize,
         /// The topic's segment size.
         segment_bytes: u32,
     },
-    /// Records that the topic's settings forbid. The text is the answer's error message.
+    /// Some records violate the topic's configuration. The text is the response's error message.
     #[error("One or more records have been rejected due to {}", reason(*timestamp))]
     InvalidRecords {
-        /// Whether one of them is refused for its timestamp, which decides the code.
+        /// Whether any record has an invalid timestamp, which determines the error code.
         timestamp: bool,
-        /// The records.
+        /// The errors of the individual records.
         errors: Vec<RecordError>,
     },
-    /// A control batch that is no marker of the coordinator's.
-    #[error("only a coordinator writes control records")]
+    /// A control batch was appended as data, not as a coordinator's marker.
+    #[error("only a coordinator may write control records")]
     ControlBatch,
-    /// An epoch below the one the partition knows: a zombie.
-    #[error("producer {producer_id} has epoch {producer_epoch}, the partition knows {current}")]
+    /// The producer epoch is below the partition's current one, so the producer is a zombie.
+    #[error(
+        "epoch {producer_epoch} of producer {producer_id} is below the current epoch {current}"
+    )]
     InvalidProducerEpoch {
-        /// Who wrote.
+        /// The producer id.
         producer_id: ProducerId,
-        /// The epoch it wrote with.
+        /// The epoch of the batch or marker.
         producer_epoch: ProducerEpoch,
-        /// The epoch in the partition.
+        /// The producer's current epoch in the partition.
         current: ProducerEpoch,
     },
-    /// A gap, an overlap, or a batch too old to be remembered.
-    #[error("producer {producer_id} sent sequence {sequence}, the partition expects {expected}")]
+    /// The sequence leaves a gap, overlaps, or repeats a batch that is no longer retained.
+    #[error("out of order sequence {sequence} for producer {producer_id}, expected {expected}")]
     OutOfOrderSequence {
-        /// Who wrote.
+        /// The producer id.
         producer_id: ProducerId,
         /// The first sequence of the batch.
         sequence: i32,
-        /// What would have been taken.
+        /// The expected sequence.
         expected: i32,
     },
-    /// The batch begins a transaction here that nobody has verified.
-    #[error("the partition was not added to the transaction of producer {producer_id}")]
+    /// The batch would open a transaction on this partition without a valid verification.
+    #[error("partition was not added to the transaction of producer {producer_id}")]
     NotVerified {
-        /// Who wrote.
+        /// The producer id.
         producer_id: ProducerId,
     },
-    /// A batch outside the transaction that its producer has open.
-    #[error("producer {producer_id} has a transaction open and sent a batch outside it")]
+    /// The batch is not transactional, but its producer has an open transaction.
+    #[error("producer {producer_id} sent a non-transactional batch during an open transaction")]
     NotTransactional {
-        /// Who wrote.
+        /// The producer id.
         producer_id: ProducerId,
     },
-    /// A marker of a coordinator that another one has replaced.
-    #[error("coordinator epoch {coordinator_epoch} is below {current}")]
+    /// The marker is from a fenced coordinator.
+    #[error("coordinator epoch {coordinator_epoch} is below the current epoch {current}")]
     CoordinatorFenced {
-        /// The epoch of the marker.
+        /// The coordinator epoch of the marker.
         coordinator_epoch: i32,
-        /// The newest epoch the partition knows.
+        /// The latest coordinator epoch that the partition has seen for the producer.
         current: i32,
     },
-    /// A marker without a producer, or without its epoch: it can end nobody's transaction.
-    #[error("a marker of producer {producer_id} with epoch {producer_epoch}, which nobody has")]
+    /// The marker has a negative producer id or epoch, so it cannot match any transaction.
+    #[error("marker has an invalid producer id {producer_id} or epoch {producer_epoch}")]
     MarkerOfNobody {
         /// The producer id of the marker.
         producer_id: ProducerId,
-        /// Its epoch.
+        /// The producer epoch of the marker.
         producer_epoch: ProducerEpoch,
     },
-    /// The records could not be put into the codec of `compression.type`.
-    #[error("the records could not be compressed as the topic wants")]
+    /// The records could not be recompressed with the codec of `compression.type`.
+    #[error("failed to recompress the records for the topic's compression.type")]
     Recompression,
-    /// There are no offsets left.
-    #[error("the log has no offsets left")]
+    /// The log end offset would overflow.
+    #[error("log offsets are exhausted")]
     OffsetsExhausted,
 }
 

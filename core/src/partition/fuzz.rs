@@ -1,11 +1,11 @@
-//! Body of a fuzz target (`core/fuzz/`), compiled with every build and run by a test.
+//! The body of a fuzz target in `core/fuzz/`. It is compiled in every build and run by a test.
 
 use alloc::vec;
 
 use super::snapshot::{decode, encode};
 
-/// Reads a producer snapshot: the bytes as they are, and behind a version and a CRC that fit.
-/// What was read is the same when it is written and read again.
+/// Decodes `data` as a producer snapshot twice: unchanged, and prefixed with a valid version and
+/// CRC. Checks that the decoded entries survive a round trip.
 pub fn read_any_snapshot(data: &[u8]) {
     let _ = decode(data);
     let mut fitting = vec![0, 1];
@@ -13,7 +13,7 @@ pub fn read_any_snapshot(data: &[u8]) {
     fitting.extend_from_slice(data);
     let Ok(entries) = decode(&fitting) else { return };
     let written = encode(entries.iter().map(|(id, entry)| (*id, entry)));
-    assert_eq!(decode(&written), Ok(entries), "a snapshot changes when it is written again");
+    assert_eq!(decode(&written), Ok(entries), "snapshot changed in a round trip");
 }
 
 #[cfg(test)]
@@ -21,7 +21,7 @@ mod tests {
     use crate::testing::noise;
 
     #[test]
-    fn thousands_of_random_inputs_pass() {
+    fn fuzz_target_passes_on_random_inputs() {
         noise(4_000, super::read_any_snapshot);
     }
 }

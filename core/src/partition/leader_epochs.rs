@@ -1,4 +1,4 @@
-//! Where each leader epoch of a partition began (KIP-101, `LeaderEpochFileCache`).
+//! The start offset of each leader epoch of a partition (KIP-101, `LeaderEpochFileCache`).
 
 use alloc::vec::Vec;
 
@@ -15,8 +15,8 @@ impl LeaderEpochs {
         &self.entries
     }
 
-    /// Notes that an epoch begins at an offset. Epochs without a record in between vanish; an
-    /// epoch that is known, or older than one that is, changes nothing.
+    /// Records that `epoch` starts at `start`, and removes earlier epochs that have no records.
+    /// Does nothing unless `epoch` is newer than all known epochs.
     pub(super) fn assign(&mut self, epoch: i32, start: Offset) {
         if epoch < 0 || self.entries.last().is_some_and(|last| last.0 >= epoch) {
             return;
@@ -27,7 +27,8 @@ impl LeaderEpochs {
         self.entries.push((epoch, start));
     }
 
-    /// Forgets epochs that ended at or below the log's start; the one it lies in begins there.
+    /// Removes the epochs that ended at or below `log_start`, and moves the start of the first
+    /// remaining epoch up to it.
     pub(super) fn truncate_below(&mut self, log_start: Offset) {
         let gone = self.entries.partition_point(|entry| entry.1 <= log_start).saturating_sub(1);
         self.entries.drain(..gone);
@@ -36,8 +37,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// The newest epoch not above the one asked for, and the offset it ended at; (-1, -1) when
-    /// that is unknown.
+    /// Returns the largest epoch not above `epoch` and its end offset, or (-1, -1) if unknown.
     pub(super) fn end_of(&self, epoch: i32, log_end: Offset) -> (i32, Offset) {
         if self.entries.last().is_some_and(|last| last.0 == epoch) {
             return (epoch, log_end);
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_epoch_ends_where_the_next_begins() {
+    fn epoch_ends_at_start_of_next_epoch() {
         let mut epochs = LeaderEpochs::default();
         for (epoch, start) in [(1, 0), (2, 0), (4, 10), (3, 12), (7, 20)] {
             epochs.assign(epoch, start);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_that_the_log_start_lies_in_is_kept() {
+    fn epoch_containing_log_start_is_kept() {
         let mut epochs = LeaderEpochs::default();
         for (epoch, start) in [(1, 0), (2, 10), (3, 20)] {
             epochs.assign(epoch, start);

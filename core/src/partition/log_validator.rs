@@ -1,8 +1,8 @@
-//! What a topic's settings demand of single records (`docs/protocol.md` §2.1, row 19;
+//! Validates individual records against the topic configuration (`docs/protocol.md` §2.1, row 19;
 //! `LogValidator`).
 //!
-//! Whether anything is wrong is decided by what screening found; the records are walked again
-//! only to name the wrong ones.
+//! The batch's record summary is enough to detect a violation. The records are parsed again only to
+//! report which ones are invalid.
 
 use alloc::format;
 use alloc::string::String;
@@ -16,7 +16,7 @@ use crate::types::TopicPartition;
 
 const NO_TIMESTAMP: i64 = -1;
 
-/// Judges the keys and timestamps of a client's batch.
+/// Validates the keys and timestamps of a client's batch.
 pub(super) fn judge(
     config: &LogConfig,
     topic: &TopicPartition,
@@ -81,7 +81,7 @@ fn time_message(config: &LogConfig, now_ms: i64, timestamp: i64, offset: usize) 
     )
 }
 
-/// A record without a timestamp is never out of range.
+/// Returns whether `timestamp` is in the allowed range. A missing timestamp always is.
 fn is_in_range(config: &LogConfig, now_ms: i64, timestamp: i64) -> bool {
     timestamp == NO_TIMESTAMP
         || now_ms.saturating_sub(timestamp) <= config.timestamp_before_max_ms

@@ -1,16 +1,17 @@
-//! Which transaction markers a leader takes (`docs/protocol.md` §6.4; KIP-98, KIP-1228).
+//! Validation of transaction markers on the partition leader (`docs/protocol.md` §6.4; KIP-98,
+//! KIP-1228).
 
 use crate::types::{Marker, ProducerEpoch};
 
 use super::error::AppendError;
 use super::producers::ProducerEntry;
 
-/// From this transaction version on a marker's epoch must lie above its transaction's.
+/// The first transaction version in which a marker's epoch must be above that of its transaction.
 const STRICT_TRANSACTION_VERSION: i8 = 2;
 
-/// Judges a marker against the producer's entry, the table of `docs/protocol.md` §6.4 from top to
-/// bottom. Before that it has to be somebody's: Kafka answers UNKNOWN_SERVER_ERROR and writes
-/// nothing.
+/// Validates a marker against the producer's entry, following the table in `docs/protocol.md` §6.4
+/// from top to bottom. A marker with a negative producer id or epoch is rejected first; Kafka
+/// returns UNKNOWN_SERVER_ERROR for it and writes nothing.
 pub(super) fn judge(marker: &Marker, entry: &ProducerEntry) -> Result<(), AppendError> {
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(AppendError::MarkerOfNobody {
@@ -28,8 +29,9 @@ pub(super) fn judge(marker: &Marker, entry: &ProducerEntry) -> Result<(), Append
         crate::mark!(MarkerEpochBelow);
         return Err(stale);
     }
-    // Rows 4 and 5: a marker of the transaction's own epoch is a late one of the transaction
-    // before, unless nothing is open (a repeat) or the epoch could not be raised any more.
+    // Rows 4 and 5: a marker with the producer's current epoch is a late marker of the previous
+    // transaction, unless no transaction is open (a retry) or the epoch could not be bumped
+    // further.
     if marker.transaction_version >= STRICT_TRANSACTION_VERSION
         && marker.producer_epoch == entry.producer_epoch
     {
@@ -56,7 +58,8 @@ mod tests {
     use super::*;
     use crate::types::Decision;
 
-    /// What the table of `docs/protocol.md` §6.4 answers, written as the table is.
+    /// Returns the expected result, as a literal transcription of the table in `docs/protocol.md`
+    /// §6.4.
     fn by_the_table(
         version: i8,
         epoch: i16,
@@ -64,7 +67,7 @@ mod tests {
         entry: &ProducerEntry,
     ) -> Option<&'static str> {
         if epoch < 0 {
-            return Some("nobody");
+            return Some("no producer");
         }
         let open = entry.current_txn_first_offset.is_some();
         let open_of_this_epoch = open && entry.producer_epoch == epoch;
@@ -87,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_of_the_marker_table_is_followed() {
+    fn marker_validation_matches_every_table_row() {
         let epochs = [-1, 0, 1, 2, 32766, 32767];
         let coordinators = [-1, 0, 1, 2];
         let mut judged = 0;
@@ -112,7 +115,7 @@ mod tests {
                                 };
                                 let got = judge(&marker, &entry).err().map(|error| match error {
                                     AppendError::InvalidProducerEpoch { .. } => "epoch",
-                                    AppendError::MarkerOfNobody { .. } => "nobody",
+                                    AppendError::MarkerOfNobody { .. } => "no producer",
                                     _ => "coordinator",
                                 });
                                 let want = by_the_table(version, epoch, coordinator, &entry);

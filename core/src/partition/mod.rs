@@ -1,12 +1,14 @@
-//! A partition as its leader sees it: what may be appended, and what may be read.
+//! The leader's state for a partition: append validation and read bounds.
 //!
-//! The machine holds no record bytes; the store does. It judges batches and markers, gives them
-//! their offsets, and knows how far readers of each isolation level may go. Everything it knows is
-//! a fold over the log: [`Partition::recover`] gives the same from a snapshot and the log behind.
+//! This state machine holds no record data; the store does. It validates batches and markers,
+//! assigns their offsets, and tracks how far consumers of each isolation level may read. All of its
+//! state is derived from the log: [`Partition::recover`] rebuilds it from a snapshot and the
+//! batches after it.
 //!
-//! An append takes effect at once, like Kafka's log end offset, and stands from
-//! [`Partition::persisted`] on; [`Partition::roll_back`] takes back what never got there. Kafka:
-//! `UnifiedLog`, `ProducerStateManager`; `docs/protocol.md` §2, §6.4, §7.2, §7.6, §8.
+//! An append takes effect immediately, like Kafka's log end offset, and becomes final with
+//! [`Partition::persisted`]. [`Partition::roll_back`] undoes appends that failed to persist. See
+//! Kafka's `UnifiedLog` and `ProducerStateManager`, and `docs/protocol.md` §2, §6.4, §7.2, §7.6 and
+//! §8.
 
 mod aborted_index;
 mod append;
@@ -47,7 +49,7 @@ pub use self::producers::{BatchMeta, ProducerEntry, REMEMBERED_BATCHES_MAX, Wind
 pub use self::recovered::{BatchSummary, RecoveredLog};
 pub use self::verification::{Guard, Verification};
 
-/// One partition, led by this node.
+/// A partition that this node leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Partition {
     id: PartitionId,
@@ -56,7 +58,8 @@ pub struct Partition {
     leader_epoch: i32,
     leader_epochs: LeaderEpochs,
     log_start: Offset,
-    /// Up to where the log is gone for good; behind `log_start` while members are still to agree.
+    /// The offset below which records are permanently deleted. It lags `log_start` until the
+    /// cluster has agreed on the deletion.
     deleted_to: Offset,
     log_end: Offset,
     high_watermark: Offset,
@@ -66,12 +69,12 @@ pub struct Partition {
     aborted: AbortedIndex,
     /// Appends at or above the high watermark, oldest first.
     undo: VecDeque<Undo>,
-    /// Where producers may begin while it never held a record.
+    /// The sequences that producers may start at while the log has never held a record.
     beginnings: Beginnings,
 }
 
 impl Partition {
-    /// An empty log.
+    /// Creates a partition with an empty log.
     #[must_use]
     pub fn new(
         id: PartitionId,
@@ -100,42 +103,42 @@ impl Partition {
         }
     }
 
-    /// Its identity.
+    /// Returns the partition id.
     #[must_use]
     pub const fn id(&self) -> PartitionId {
         self.id
     }
 
-    /// Its name.
+    /// Returns the topic name and partition index.
     #[must_use]
     pub const fn topic(&self) -> &TopicPartition {
         &self.topic
     }
 
-    /// Its settings.
+    /// Returns the log configuration.
     #[must_use]
     pub const fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// Changes its settings, for what comes from here on.
+    /// Replaces the log configuration for subsequent operations.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }
 
-    /// The epoch this node leads at.
+    /// Returns the current leader epoch.
     #[must_use]
     pub const fn leader_epoch(&self) -> i32 {
         self.leader_epoch
     }
 
-    /// This node leads it at `epoch` from the log's end on.
+    /// Starts leader epoch `epoch` at the log end offset.
     pub fn lead(&mut self, epoch: i32) {
         self.leader_epoch = epoch;
         self.leader_epochs.assign(epoch, self.log_end);
     }
 
-    /// The leader epoch that a record's batch was appended in; -1 when that is unknown.
+    /// Returns the leader epoch in which the record at `offset` was appended, or -1 if unknown.
     #[must_use]
     pub fn epoch_of(&self, offset: Offset) -> i32 {
         let epochs = self.leader_epochs.entries();
@@ -143,31 +146,32 @@ impl Partition {
         after.checked_sub(1).and_then(|at| epochs.get(at)).map_or(-1, |(epoch, _)| *epoch)
     }
 
-    /// The leader epochs with their first offsets, ascending.
+    /// Returns the leader epochs and their start offsets, in ascending order.
     #[must_use]
     pub fn leader_epochs(&self) -> &[(i32, Offset)] {
         self.leader_epochs.entries()
     }
 
-    /// First offset of the log.
+    /// Returns the log start offset.
     #[must_use]
     pub const fn log_start(&self) -> Offset {
         self.log_start
     }
 
-    /// Offset of the next record, persisted or not.
+    /// Returns the log end offset, which includes appends that are not yet persisted.
     #[must_use]
     pub const fn log_end(&self) -> Offset {
         self.log_end
     }
 
-    /// Everything below is persisted.
+    /// Returns the high watermark. All records below it are persisted.
     #[must_use]
     pub const fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Everything below is persisted and decided (`docs/protocol.md` §8.1).
+    /// Returns the last stable offset. All records below it are persisted and their transactions
+    /// are complete (`docs/protocol.md` §8.1).
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         match self.transactions.first_unstable() {
@@ -176,7 +180,8 @@ impl Partition {
         }
     }
 
-    /// The offset that a reader's answer ends before (`docs/protocol.md` §8.3).
+    /// Returns the exclusive upper bound of a fetch at the given isolation level
+    /// (`docs/protocol.md` §8.3).
     #[must_use]
     pub fn fetch_bound(&self, isolation: Isolation) -> Offset {
         match isolation {
@@ -185,21 +190,22 @@ impl Partition {
         }
     }
 
-    /// The aborted transactions that an answer from `fetch_offset` up to `upper_bound` must name
-    /// (`docs/protocol.md` §8.2), ascending by first offset.
+    /// Returns the aborted transactions that a Fetch response from `fetch_offset` up to
+    /// `upper_bound` must list (`docs/protocol.md` §8.2), sorted by first offset.
     #[must_use]
     pub fn aborted_in(&self, fetch_offset: Offset, upper_bound: Offset) -> Vec<AbortedTxn> {
         self.aborted.overlapping(fetch_offset, upper_bound)
     }
 
-    /// Aborted transactions whose markers became durable since the last call, ascending by
-    /// marker, for the store's `.txnindex`. After a recovery: those the files did not have.
+    /// Returns the aborted transactions whose markers became durable since the last call, in marker
+    /// order, for the store's `.txnindex`. After recovery, this includes those missing from the
+    /// files.
     pub fn drain_new_aborted(&mut self) -> Vec<AbortedTxn> {
         self.aborted.drain_below(self.high_watermark)
     }
 
-    /// The newest leader epoch not above the one asked for, and the offset it ended at;
-    /// (-1, -1) when unknown (OffsetForLeaderEpoch).
+    /// Returns the largest leader epoch not above `leader_epoch` and its end offset, or (-1, -1) if
+    /// unknown (OffsetForLeaderEpoch).
     #[must_use]
     pub fn epoch_end(&self, leader_epoch: i32) -> (i32, Offset) {
         self.leader_epochs.end_of(leader_epoch, self.log_end)

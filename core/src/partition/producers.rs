@@ -1,7 +1,7 @@
-//! What a partition remembers of one producer, and the rules that judge its next batch.
+//! A partition's state for one producer, and the sequence checks for its next batch.
 //!
-//! Kafka: `ProducerStateEntry`, `ProducerAppendInfo`; `docs/protocol.md` §2.1 row 23, §2.2.
-//! Sequences have 31 bits and wrap to 0; a batch may straddle the wrap.
+//! See Kafka's `ProducerStateEntry` and `ProducerAppendInfo`, and `docs/protocol.md` §2.1 row 23
+//! and §2.2. Sequences have 31 bits and wrap to 0, possibly in the middle of a batch.
 
 use crate::batch::BatchHeader;
 use crate::mark;
@@ -10,24 +10,24 @@ use crate::types::{NO_SEQUENCE, Offset, ProducerEpoch};
 use super::beginnings::Beginnings;
 use super::verification::VerificationState;
 
-/// How many batches of a producer are remembered (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
+/// The number of batches retained per producer (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const REMEMBERED_BATCHES_MAX: usize = 5;
 
-/// A remembered data batch.
+/// The metadata of a retained data batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct BatchMeta {
     /// Sequence of its last record.
     pub last_sequence: i32,
     /// Offset of its last record.
     pub last_offset: Offset,
-    /// Last offset less first offset.
+    /// Last offset minus first offset.
     pub offset_delta: i32,
     /// Its largest timestamp, in ms.
     pub timestamp_ms: i64,
 }
 
 impl BatchMeta {
-    /// Sequence of its first record.
+    /// Returns the sequence of the first record.
     #[must_use]
     pub const fn first_sequence(&self) -> i32 {
         if self.last_sequence < 0 {
@@ -37,35 +37,35 @@ impl BatchMeta {
         }
     }
 
-    /// Offset of its first record.
+    /// Returns the offset of the first record.
     #[must_use]
     pub const fn first_offset(&self) -> Offset {
         self.last_offset.saturating_sub(self.offset_delta as i64)
     }
 }
 
-/// The newest batches of a producer, oldest first.
+/// The most recent batches of a producer, oldest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Window {
-    // Unused places are always the default, so that equal windows are equal values.
+    // Unused slots always hold the default value, so that the derived equality is correct.
     batches: [BatchMeta; REMEMBERED_BATCHES_MAX],
     length: u8,
 }
 
 impl Window {
-    /// The remembered batches, oldest first.
+    /// Returns the retained batches, oldest first.
     #[must_use]
     pub fn batches(&self) -> &[BatchMeta] {
         self.batches.get(..usize::from(self.length)).unwrap_or_default()
     }
 
-    /// The newest batch.
+    /// Returns the most recent batch.
     #[must_use]
     pub fn last(&self) -> Option<&BatchMeta> {
         self.batches().last()
     }
 
-    /// Remembers a batch, and forgets the oldest when there are more than five.
+    /// Adds a batch, evicting the oldest if five are already retained.
     pub(super) fn push(&mut self, batch: BatchMeta) {
         let length = usize::from(self.length);
         if length < REMEMBERED_BATCHES_MAX {
@@ -77,7 +77,7 @@ impl Window {
         }
     }
 
-    /// The remembered batch with exactly these sequences.
+    /// Returns the retained batch with exactly this sequence range.
     #[must_use]
     pub fn find(&self, first_sequence: i32, last_sequence: i32) -> Option<&BatchMeta> {
         self.batches().iter().find(|batch| {
@@ -86,23 +86,23 @@ impl Window {
     }
 }
 
-/// What a partition knows of a producer.
+/// A partition's state for one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerEntry {
     /// Its current epoch in this partition.
     pub producer_epoch: ProducerEpoch,
     /// Epoch of the coordinator that wrote the last marker, or -1.
     pub coordinator_epoch: i32,
-    /// Time of the last batch or marker, in ms; what expiry counts from.
+    /// Timestamp of the last batch or marker, in ms. Expiration is measured from it.
     pub last_timestamp_ms: i64,
     /// First offset of its open transaction.
     pub current_txn_first_offset: Option<Offset>,
-    /// Its newest batches in this epoch.
+    /// Its most recent batches in this epoch.
     pub window: Window,
 }
 
 impl ProducerEntry {
-    /// "No entry" behaves as this one.
+    /// The state that stands in for a producer without an entry.
     pub(super) const UNKNOWN: Self = Self {
         producer_epoch: -1,
         coordinator_epoch: -1,
@@ -119,18 +119,18 @@ impl ProducerEntry {
         },
     };
 
-    /// Whether a transaction of exactly this epoch is open.
+    /// Returns whether a transaction with exactly this epoch is open.
     pub(super) fn has_open_transaction(&self, epoch: ProducerEpoch) -> bool {
         self.current_txn_first_offset.is_some() && self.producer_epoch == epoch
     }
 
-    /// Sequence of the newest batch, -1 without one.
+    /// Returns the last sequence of the most recent batch, or -1 if there is none.
     #[must_use]
     pub fn last_sequence(&self) -> i32 {
         self.window.last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    /// The remembered batch that this one repeats (`docs/protocol.md` §2.1, row 23).
+    /// Returns the retained batch that `batch` duplicates (`docs/protocol.md` §2.1, row 23).
     pub(super) fn duplicate_of(&self, batch: &BatchHeader) -> Option<&BatchMeta> {
         if self.producer_epoch != batch.producer_epoch {
             return None;
@@ -138,7 +138,7 @@ impl ProducerEntry {
         self.window.find(batch.base_sequence, batch.last_sequence())
     }
 
-    /// The sequence a batch of this epoch must begin with.
+    /// Returns the sequence that the next batch in this epoch must start at.
     #[must_use]
     pub fn next_sequence(&self) -> i32 {
         match self.last_sequence() {
@@ -147,8 +147,8 @@ impl ProducerEntry {
         }
     }
 
-    /// Rows 3 to 9 of `docs/protocol.md` §2.2, for a client's batch whose epoch is not below the
-    /// entry's. A log that never held a record has its `beginnings`.
+    /// Checks rows 3 to 9 of `docs/protocol.md` §2.2 for a client batch whose epoch is not below
+    /// the entry's. The initial sequences are given only if the log has never held a record.
     pub(super) fn accepts_sequence(
         &self,
         batch: &BatchHeader,
@@ -181,7 +181,7 @@ impl ProducerEntry {
         first == self.next_sequence()
     }
 
-    /// Takes a data batch that is at its place in the log.
+    /// Updates the entry for a data batch that has been assigned its offsets.
     pub(super) fn add_batch(&mut self, stored: &BatchHeader) {
         if self.producer_epoch != stored.producer_epoch {
             self.producer_epoch = stored.producer_epoch;
@@ -199,8 +199,8 @@ impl ProducerEntry {
         }
     }
 
-    /// Takes a marker; gives the first offset of the transaction it ends. A marker of the same
-    /// epoch keeps the remembered batches (`docs/protocol.md` §2.5).
+    /// Updates the entry for a marker, and returns the first offset of the transaction that it
+    /// ends. A marker with the same epoch keeps the retained batches (`docs/protocol.md` §2.5).
     pub(super) fn add_marker(
         &mut self,
         epoch: ProducerEpoch,
@@ -216,7 +216,7 @@ impl ProducerEntry {
         self.current_txn_first_offset.take()
     }
 
-    /// Whether the producer has been idle for too long (`docs/protocol.md` §2.6).
+    /// Returns whether the producer has been idle long enough to expire (`docs/protocol.md` §2.6).
     pub(super) const fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
         self.current_txn_first_offset.is_none()
             && now_ms.saturating_sub(self.last_timestamp_ms) >= expiration_ms

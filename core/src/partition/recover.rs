@@ -1,6 +1,7 @@
-//! A partition out of its files: the snapshot, then the log behind it (`docs/protocol.md` §2.8).
+//! Rebuilds a partition from its snapshot and the batches after it (`docs/protocol.md` §2.8).
 //!
-//! What is in the log was accepted once, so nothing is judged again (Kafka's origin REPLICATION).
+//! Batches in the log were already accepted, so they are not validated again (Kafka's REPLICATION
+//! origin).
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -15,11 +16,11 @@ use crate::mark;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 impl Partition {
-    /// The partition that a recovered log describes, all of it durable. This node leads it at
-    /// `leader_epoch` from the log's end on.
+    /// Rebuilds a partition from a recovered log, all of which is durable, and starts
+    /// `leader_epoch` at the log end offset.
     ///
-    /// A snapshot that cannot be read counts as none; whoever read the log checks that before
-    /// with [`snapshot::decode`] and gives a tail that begins at the log's start.
+    /// An unreadable snapshot is ignored. The caller must check for that with [`snapshot::decode`]
+    /// and, in that case, pass a tail that begins at the log start offset.
     #[must_use]
     pub fn recover(
         id: PartitionId,
@@ -32,7 +33,8 @@ impl Partition {
         let snapshot = log.snapshot.as_ref().filter(|(offset, _)| *offset <= log.log_end);
         let decoded = snapshot.and_then(|(offset, bytes)| match snapshot::decode(bytes) {
             Ok(entries) => Some((*offset, entries)),
-            // The checkpoint's checksum held, so only another version can have written it.
+            // The checkpoint's checksum was valid, so a different version must have written the
+            // snapshot.
             Err(_) => None,
         });
         let (replay_from, entries) = decoded.unwrap_or_default();
@@ -96,7 +98,8 @@ impl Partition {
                 );
                 self.complete(header.producer_id, first, header.last_offset(), decision);
             }
-            // A marker that was cleaned stands for its producer's epoch; its transaction is gone.
+            // A marker emptied by the cleaner only preserves the producer epoch. Its transaction
+            // has been removed.
             None if header.is_control() && header.record_count == 0 => {
                 mark!(CleanedMarkerReplayed);
                 entry.add_marker(
@@ -113,17 +116,17 @@ impl Partition {
         self.producers.insert(header.producer_id, entry);
     }
 
-    /// Deletes records below `offset`, which is at most the high watermark (DeleteRecords,
-    /// retention). Producers stay; an open transaction whose first record goes stays open
-    /// (`docs/protocol.md` §2.6, §8.8).
+    /// Deletes records below `offset`, capped at the high watermark (DeleteRecords, retention).
+    /// Producer state is kept, and an open transaction stays open even if its first record is
+    /// deleted (`docs/protocol.md` §2.6, §8.8).
     pub fn delete_records_to(&mut self, offset: Offset) {
         self.begin_at(offset);
         self.deleted_to = self.deleted_to.max(offset.min(self.high_watermark));
     }
 
-    /// Refuses reads from below `offset`, as [`Partition::delete_records_to`] does, but what is
-    /// told to everybody stays: another leader may begin where this one did until now, and the last
-    /// stable offset must not go back.
+    /// Rejects reads below `offset`, like [`Partition::delete_records_to`], but does not make the
+    /// deletion final. A new leader may still use the previous log start offset, and the last
+    /// stable offset must never decrease.
     pub fn begin_at(&mut self, offset: Offset) {
         let offset = offset.min(self.high_watermark);
         if offset <= self.log_start {

@@ -1,4 +1,4 @@
-//! A log as its files hold it: enough to rebuild its partition's state.
+//! The data recovered from a log's files, which is enough to rebuild the partition's state.
 
 use alloc::vec::Vec;
 
@@ -17,22 +17,22 @@ pub struct BatchSummary {
     pub marker: Option<(Decision, i32)>,
 }
 
-/// One log as its files hold it.
+/// A log as recovered from its files.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RecoveredLog {
-    /// Its identity.
+    /// The partition id.
     pub id: PartitionId,
-    /// Its name.
+    /// The topic name and partition index.
     pub topic: TopicPartition,
-    /// First offset.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Offset behind the last durable record.
+    /// The offset after the last durable record.
     pub log_end: Offset,
-    /// The newest snapshot that is whole, undamaged and not above `log_end`, with its offset.
+    /// The offset and bytes of the latest valid snapshot that is not above `log_end`.
     pub snapshot: Option<(Offset, Bytes)>,
-    /// The batches from the snapshot's offset on, or all without one.
+    /// The batches from the snapshot's offset on, or all batches if there is no snapshot.
     pub tail: Vec<BatchSummary>,
-    /// The entries of the `.txnindex` files, ascending by marker.
+    /// The entries of the `.txnindex` files, in marker order.
     pub aborted: Vec<AbortedTxn>,
     /// The leader epochs with their first offsets.
     pub leader_epochs: Vec<(i32, Offset)>,

@@ -1,9 +1,9 @@
-//! Taking back appends that were not persisted.
+//! Rolls back appends that failed to persist.
 //!
-//! A partition moves its log end and its producers at the append, so that the next batch of a
-//! pipelining producer is judged rightly, and remembers how things were until the append is
-//! durable. A failed write takes everything back; a snapshot looks through the same list, so it
-//! never holds what a crash could still take away.
+//! An append updates the log end offset and producer state immediately, so that the next batch of a
+//! pipelining producer is validated correctly. The previous state is kept in an undo log until the
+//! append is durable, and a failed write restores it. Snapshots use the same undo log, so they
+//! never contain state that a crash could lose.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -15,17 +15,17 @@ use super::{Partition, snapshot};
 use crate::mark;
 use crate::types::{Offset, ProducerId};
 
-/// What an append did to the transactions.
+/// The effect of an append on the open transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum TxnChange {
     None,
-    /// It opened one, at this offset.
+    /// The append opened a transaction at this offset.
     Opened(Offset),
-    /// It completed the one with this first offset.
+    /// The append completed the transaction with this first offset.
     Completed(Offset),
 }
 
-/// How one append's producer was before it.
+/// A producer's state before an append.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ProducerUndo {
     pub(super) producer_id: ProducerId,
@@ -34,7 +34,7 @@ pub(super) struct ProducerUndo {
     pub(super) transaction: TxnChange,
 }
 
-/// One append that is not persisted yet.
+/// The undo record of an append that is not yet persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Undo {
     pub(super) last_offset: Offset,
@@ -43,9 +43,9 @@ pub(super) struct Undo {
 }
 
 impl Partition {
-    /// Everything up to and including `last_offset` is durable: the high watermark moves behind
-    /// it, and with it the last stable offset. An offset that was persisted before, or was taken
-    /// back, changes nothing.
+    /// Marks everything up to and including `last_offset` as durable, which advances the high
+    /// watermark and the last stable offset. Does nothing if the offset was already persisted or
+    /// was rolled back.
     pub fn persisted(&mut self, last_offset: Offset) {
         let reached = last_offset.saturating_add(1).min(self.log_end);
         if reached <= self.high_watermark {
@@ -58,10 +58,10 @@ impl Partition {
         self.transactions.replicated(reached);
     }
 
-    /// Takes back the append that holds this offset and every later one, as far as they are not
-    /// persisted: the partition is as if it had never seen them, save for verifications that began
-    /// since. Appends before it may still become persisted (those of a member of a cluster, which
-    /// are on its disk and not confirmed).
+    /// Rolls back the append that contains `from` and all later ones, except those already
+    /// persisted. This restores the earlier state, but keeps verifications that started in the
+    /// meantime. Earlier appends may still become persisted: on a clustered broker they can be on
+    /// disk but not yet confirmed.
     pub fn roll_back(&mut self, from: Offset) {
         if self.log_end <= from.max(self.high_watermark) {
             return;
@@ -92,8 +92,7 @@ impl Partition {
         self.aborted.truncate(self.log_end);
     }
 
-    /// The producers as of the high watermark, in Kafka's snapshot format. The snapshot belongs
-    /// to the offset [`Partition::high_watermark`].
+    /// Returns the producer state at [`Partition::high_watermark`], in Kafka's snapshot format.
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
         let mut before: BTreeMap<ProducerId, Option<&ProducerEntry>> = BTreeMap::new();
@@ -104,16 +103,16 @@ impl Partition {
             return snapshot::encode(self.producers.iter().map(|(id, entry)| (*id, entry)));
         }
         mark!(SnapshotWithAppendsInFlight);
-        // A producer in flight was not expired, so the live table has all of them.
+        // Producers with an append in flight never expire, so the live table contains all of them.
         snapshot::encode(self.producers.iter().filter_map(|(id, entry)| match before.get(id) {
             Some(before) => before.map(|entry| (*id, entry)),
             None => Some((*id, entry)),
         }))
     }
 
-    /// Forgets producers without an open transaction that have been idle for
-    /// `producer.id.expiration.ms`, and verifications that began as long ago (`docs/protocol.md`
-    /// §2.6). One with an append in flight stays.
+    /// Removes producers that have no open transaction and have been idle for
+    /// `producer.id.expiration.ms`, and verifications of that age (`docs/protocol.md` §2.6).
+    /// Producers with an append in flight are kept.
     pub fn expire_producers(&mut self, now_ms: i64) {
         let expiration_ms = self.config.producer_id_expiration_ms;
         let in_flight: BTreeSet<ProducerId> =

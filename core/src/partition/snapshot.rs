@@ -1,17 +1,16 @@
-//! The producer state of a log at an offset, in Kafka's `.snapshot` format (`docs/protocol.md`
-//! §2.7).
+//! Encodes and decodes producer state in Kafka's `.snapshot` format (`docs/protocol.md` §2.7).
 //!
-//! Kafka keeps one batch of each producer, so after a restart an older retry is refused and the
-//! client writes it a second time. Here all five are kept: behind Kafka's entries, under the same
-//! CRC, follows a section that Kafka's reader does not look at:
+//! Kafka stores one batch per producer, so after a restart it rejects the retry of an older batch
+//! and the client writes it a second time. Verdict stores all five. Kafka's entries are followed by
+//! an extension section, covered by the same CRC, that Kafka's reader ignores:
 //!
 //! ```text
 //! int32 magic "VDW1" | int32 producers | per producer: int64 producer id, int8 batches,
 //!   per batch, oldest first: int32 last sequence, int64 last offset, int32 offset delta, int64 ms
 //! ```
 //!
-//! It names only producers of which Kafka's entry does not say everything. A file that Kafka wrote
-//! has no such section, and a file without need for one is byte for byte Kafka's.
+//! The section lists only producers whose state does not fit in Kafka's entry. Files written by
+//! Kafka have no such section, and a file that needs none is byte-identical to Kafka's.
 
 use alloc::vec::Vec;
 
@@ -21,27 +20,27 @@ use crate::types::{NO_SEQUENCE, ProducerId};
 
 use super::producers::{BatchMeta, ProducerEntry, REMEMBERED_BATCHES_MAX, Window};
 
-// Persisted in every partition's folder: never renumber.
+// These values are persisted in every partition directory and must never change.
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
 const ENTRY_LENGTH: usize = 46;
 const WINDOWS_MAGIC: i32 = i32::from_be_bytes(*b"VDW1");
 const WINDOW_LENGTH_MIN: usize = 9;
 
-/// Why a snapshot cannot be used; the log is read from its start then.
+/// An error decoding a snapshot. Recovery then reads the log from the beginning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum SnapshotError {
-    /// The file ends too early, or goes on too long.
-    #[error("the snapshot's length does not fit its content")]
+    /// The file is truncated or has trailing bytes.
+    #[error("snapshot length does not match its contents")]
     Length,
-    /// A version that this code does not know.
-    #[error("snapshot version {0} is unknown")]
+    /// The version is not supported.
+    #[error("unknown snapshot version {0}")]
     Version(i16),
-    /// The CRC-32C does not fit.
-    #[error("the snapshot's CRC does not match")]
+    /// The CRC-32C does not match.
+    #[error("snapshot CRC mismatch")]
     Crc,
-    /// Entries that contradict themselves.
-    #[error("the snapshot's entries are inconsistent")]
+    /// The entries are inconsistent.
+    #[error("snapshot entries are inconsistent")]
     Content,
 }
 
@@ -71,13 +70,13 @@ pub(super) fn encode<'a>(entries: impl Iterator<Item = (ProducerId, &'a Producer
     out.freeze()
 }
 
-/// The snapshot of a log without producers.
+/// Returns a snapshot with no producers.
 #[must_use]
 pub fn empty() -> Bytes {
     encode(core::iter::empty())
 }
 
-/// What Kafka's entry alone says of the remembered batches.
+/// Returns the retained batches that Kafka's entry alone can represent.
 fn window_of(last: Option<&BatchMeta>, last_timestamp_ms: i64) -> Window {
     let mut window = Window::default();
     if let Some(last) = last {
@@ -110,11 +109,11 @@ fn put_window(out: &mut BytesMut, producer_id: ProducerId, window: &Window) {
     }
 }
 
-/// Reads a snapshot, Kafka's or ours; the entries ascend by producer id.
+/// Decodes a snapshot written by Kafka or Verdict. The entries are sorted by producer id.
 ///
 /// # Errors
 ///
-/// A [`SnapshotError`] for bytes that are no whole, undamaged snapshot of a known version.
+/// Returns a [`SnapshotError`] if the snapshot is incomplete, corrupt or of an unknown version.
 pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, SnapshotError> {
     let mut rest = bytes;
     let version = rest.try_get_i16().map_err(|_| SnapshotError::Length)?;

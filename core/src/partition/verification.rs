@@ -1,45 +1,45 @@
 //! Verification of a transaction before its first write to a partition (KIP-890, `docs/protocol.md`
 //! §7.2, §7.6).
 //!
-//! A leader that knows of no open transaction asks the coordinator before it appends. The answer is
-//! good only while nothing else happened to the producer in between: the guard says so. An abort
-//! marker that lands in between removes the guard, so a late write cannot open a transaction that
-//! nobody will ever end.
+//! A leader that has no open transaction for the producer checks with the coordinator before it
+//! appends. The result is valid only if the producer's state has not changed in the meantime, which
+//! the verification guard detects. An abort marker that arrives in between removes the guard, so a
+//! late write cannot open a hanging transaction.
 
 use alloc::collections::BTreeMap;
 
 use crate::mark;
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// The identity of one verification. Never reused in one life of a partition's leader.
+/// A token that identifies one verification. It is unique within one run of the partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Guard(pub u64);
 
-/// Whether the coordinator must be asked.
+/// Whether a write must be verified with the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verification {
-    /// The transaction is open here already, or nothing is verified at all.
+    /// The transaction is already open on this partition, or verification is disabled.
     NotNeeded,
-    /// Ask, and append with this guard.
+    /// The caller must verify with the coordinator and then append with this guard.
     Needed(Guard),
 }
 
-/// A verification under way (`VerificationStateEntry`).
+/// An in-flight verification (`VerificationStateEntry`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct VerificationState {
-    /// What the append must show.
+    /// The guard that the append must present.
     pub(super) guard: Guard,
-    /// When it began, in ms.
+    /// The start time, in ms.
     pub(super) created_ms: i64,
     /// The lowest base sequence of the requests that wait for it.
     pub(super) lowest_sequence: i32,
-    /// The epoch of those requests.
+    /// The producer epoch of those requests.
     pub(super) producer_epoch: ProducerEpoch,
     /// Whether all of them came from transaction version 2 clients.
     pub(super) supports_epoch_bump: bool,
 }
 
-/// The verifications under way, one per producer.
+/// The in-flight verifications, one per producer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Verifications {
     states: BTreeMap<ProducerId, VerificationState>,
@@ -47,7 +47,7 @@ pub(super) struct Verifications {
 }
 
 impl Verifications {
-    /// None yet. Guards of different leader epochs differ.
+    /// Creates an empty set. Guards are unique across leader epochs.
     pub(super) const fn new(leader_epoch: i32) -> Self {
         Self { states: BTreeMap::new(), next_guard: (leader_epoch.cast_unsigned() as u64) << 32 }
     }
@@ -60,15 +60,17 @@ impl Verifications {
         self.states.remove(&producer_id)
     }
 
-    /// Puts back what an append that failed had removed, unless a newer one began since.
+    /// Restores a verification that a failed append removed, unless a newer one has started.
     pub(super) fn put_back(&mut self, producer_id: ProducerId, state: VerificationState) {
         self.states.entry(producer_id).or_insert(state);
     }
 
-    /// Begins a verification, or joins the one under way. Which clients it is for goes with the
-    /// epoch: an owner of old that joined one of a version 2 owner before it was taken for the
-    /// next version 2 transaction by its own abort marker, and its late write was appended behind
-    /// that (Apache Kafka 4.4.0 keeps what the first one said).
+    /// Starts a verification, or joins the one in flight.
+    ///
+    /// `supports_epoch_bump` is updated along with the epoch, whereas Apache Kafka 4.4.0 keeps the
+    /// first request's value. Otherwise, when a legacy producer joins the verification of an
+    /// earlier TV2 producer, its own abort marker mistakes the verification for that of the next
+    /// TV2 transaction, and its late write is appended after the marker.
     pub(super) fn begin(
         &mut self,
         now_ms: i64,
@@ -102,8 +104,8 @@ impl Verifications {
         guard
     }
 
-    /// A marker ends a verification, unless it is that of the next transaction: the marker of a
-    /// version 2 transaction carries the epoch that the next one is written with
+    /// Removes the producer's verification when a marker arrives, unless it belongs to the next
+    /// transaction: a TV2 marker carries the epoch that the next transaction uses
     /// (`docs/protocol.md` §6.4).
     pub(super) fn remove_for_marker(
         &mut self,
@@ -119,7 +121,7 @@ impl Verifications {
         self.states.remove(&producer_id)
     }
 
-    /// Forgets verifications that began too long ago.
+    /// Removes expired verifications.
     pub(super) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.states.retain(|_, state| now_ms.saturating_sub(state.created_ms) < expiration_ms);
     }

@@ -1,7 +1,8 @@
-//! AddPartitionsToTxn, AddOffsetsToTxn, and the verification of KIP-890 (`docs/protocol.md` §4.2.1,
-//! §4.2.2, §4.3).
+//! AddPartitionsToTxn, AddOffsetsToTxn and KIP-890 verification (`docs/protocol.md` §4.2.1, §4.2.2,
+//! §4.3).
 //!
-//! A transaction that was kept (KIP-939) can only be ended: INVALID_TXN_STATE.
+//! A kept transaction (KIP-939) can only be ended, so these requests fail for it with
+//! INVALID_TXN_STATE.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,9 +15,9 @@ use crate::time::Now;
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
 
 impl TxnCoordinator {
-    /// Adds partitions to a producer's transaction, opening it when need be. `client_version` is
-    /// 0 for AddPartitionsToTxn v0-3 and AddOffsetsToTxn, 2 when a leader adds on behalf of a
-    /// TV2 producer. The answer is a [`TxnReply::AddPartitions`].
+    /// Adds partitions to a producer's transaction, opening it if necessary. `client_version` is 0
+    /// for AddPartitionsToTxn v0-3 and AddOffsetsToTxn, and 2 when a leader adds on behalf of a TV2
+    /// producer. The response is a [`TxnReply::AddPartitions`].
     pub fn add_partitions(
         &mut self,
         now: Now,
@@ -37,7 +38,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// `Ok(true)`: an append is under way and will answer.
+    /// Returns `Ok(true)` if it started an append, whose completion sends the response.
     fn try_add(
         &mut self,
         now: Now,
@@ -78,9 +79,9 @@ impl TxnCoordinator {
         self.reply(to, TxnReply::AddPartitions(Err(error)));
     }
 
-    /// Says for each partition whether it is part of the producer's transaction. Changes nothing
-    /// and waits for nothing, not even a pending transition; only a member has a yes confirmed
-    /// ([`from_memory`](super::from_memory)). The answer is a [`TxnReply::Verify`].
+    /// Checks whether each partition is part of the producer's transaction. This changes no state
+    /// and does not wait for a pending transition. Only a clustered coordinator confirms a positive
+    /// result first ([`from_memory`](super::from_memory)). The response is a [`TxnReply::Verify`].
     pub fn verify_partitions(
         &mut self,
         to: TxnReplyTo,

@@ -1,12 +1,14 @@
-//! Writing a transition to `__transaction_state`, and what becomes of it (`docs/protocol.md`
+//! Writes state transitions to `__transaction_state` and handles the results (`docs/protocol.md`
 //! §5.4).
 //!
-//! The outcome of an append decides everything: only then does memory change. A failed append
-//! clears the pending transition and answers an error, so that the same request may be tried
-//! again (KAFKA-5351, KAFKA-7519). The one exception is Complete*: its decision is
-//! durable already, so it stays pending and is written again, for as long as the partition is
-//! led here. Kafka does so for COORDINATOR_NOT_AVAILABLE and leaves a storage failure to the next
-//! leader; a single node has none, so every failure is tried again.
+//! In-memory state changes only after a successful append. A failed append clears the pending
+//! transition and returns an error, so that the client can retry the request (KAFKA-5351,
+//! KAFKA-7519).
+//!
+//! The exceptions are CompleteCommit and CompleteAbort. Their decision is already durable, so they
+//! stay pending and are retried for as long as this node leads the partition. Kafka does this for
+//! COORDINATOR_NOT_AVAILABLE and leaves storage failures to the next leader. A standalone node has
+//! no next leader, so every failure is retried.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -22,7 +24,7 @@ use crate::mark;
 use crate::time::Now;
 
 impl TxnCoordinator {
-    /// Hands a transition to the log. The id is known and has no other transition pending.
+    /// Appends a transition to the log. The id must be known and have no other pending transition.
     pub(super) fn append_transition(
         &mut self,
         partition: i32,
@@ -41,7 +43,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// Emits one append; `None` if the partition is not led here.
+    /// Emits an append. Returns `None` if this node does not lead the partition.
     pub(super) fn emit_append(
         &mut self,
         partition: i32,
@@ -56,7 +58,7 @@ impl TxnCoordinator {
         Some(id)
     }
 
-    /// The outcome of an append. An id that was never given out is ignored.
+    /// Handles the result of an append. An unknown id is ignored.
     pub fn appended(&mut self, now: Now, id: AppendId, result: Result<(), LogAppendError>) {
         let Some(InFlight { partition, generation, what }) = self.appends.remove(&id) else {
             return;
@@ -94,7 +96,7 @@ impl TxnCoordinator {
                 };
                 self.reply(to, reply);
             }
-            // The partition moved: what it held was dropped, or is being read again.
+            // Leadership changed, so the partition's state was dropped or is being reloaded.
             Appending::Tombstones(_) | Appending::Again(_) => {}
         }
         self.arm_sweeps(now);
@@ -132,7 +134,7 @@ impl TxnCoordinator {
                         "protocol 5.4: a persisted transition is no longer pending: {txn}"
                     );
                 };
-                assert_eq!(expected, append, "protocol 5.4: two transitions of {txn} at once");
+                assert_eq!(expected, append, "protocol 5.4: concurrent transitions for {txn}");
                 if let Some(entry) = shard.get(txn) {
                     entry.metadata.assert_completes_to(&target);
                 }
@@ -143,7 +145,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// What follows a transition that was persisted and is in force.
+    /// Runs the continuation of a transition that has been persisted and applied.
     fn follow(&mut self, now: Now, partition: i32, txn: &TransactionalId, then: Then) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(txn)) else {
             return;
@@ -175,7 +177,8 @@ impl TxnCoordinator {
             Then::SendMarkers(EndFor::Client(to)) => {
                 self.reply(TxnReplyTo::Client(to), TxnReply::EndTxn(Err(error)));
             }
-            // The next sweep tries again; a lost Complete* belongs to whoever leads now.
+            // The next sweep retries the abort. A lost completion record is written by the current
+            // leader.
             Then::SendMarkers(EndFor::Sweep) | Then::Done { .. } => {}
         }
     }

@@ -1,11 +1,11 @@
-//! Partitions that are gone for good while a transaction has them: their topic was deleted.
+//! Handles topics that are deleted while their partitions are part of a transaction.
 //!
-//! A record of `__transaction_state` names partitions, not topic ids. A topic that is created
-//! again under the name must get no marker of a transaction of the old one, so the partitions of
-//! the old one leave their transactions with the creation: the records without them are in the
-//! same turn. That the old topic is gone for good makes this the one change that memory may make
-//! before its record is written. Until then the partitions stay, as Apache Kafka describes them
-//! (conformance `admin-delete-topic`).
+//! Records in `__transaction_state` identify partitions by topic name, not by topic id. A recreated
+//! topic must not receive markers for transactions on the deleted one. The old partitions are
+//! therefore removed from their transactions when the topic is recreated, and the updated records
+//! are written in the same turn. Because the deletion is permanent, this is the only change applied
+//! in memory before its record is persisted. Until the topic is recreated, the partitions stay in
+//! the transaction, as Apache Kafka reports them (conformance test `admin-delete-topic`).
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -19,15 +19,14 @@ use crate::time::Now;
 use crate::types::{TopicName, TopicPartition};
 
 impl TxnCoordinator {
-    /// Takes partitions of an older topic out of every transaction. To be called in the turn that
-    /// writes the creation of a topic of the same name.
+    /// Removes the partitions of a deleted topic from all transactions. Must be called in the turn
+    /// that writes the creation of a topic with the same name.
     pub fn forget_partitions(&mut self, topic: &TopicName) {
         let partitions: Vec<i32> = self.shards.keys().copied().collect();
         for partition in partitions {
             let Some(shard) = self.shards.get_mut(&partition) else { continue };
             if shard.loading {
-                // What was read so far may be older than what is in force: nothing is to be
-                // written of it.
+                // The state loaded so far may be stale, so it must not be written back.
                 mark!(TxnPartitionGoneWhileLoading);
                 shard.recreated.insert(topic.clone());
             } else {
@@ -36,7 +35,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// A partition was loaded: what it has of topics that were created meanwhile is of older ones.
+    /// After loading, removes the partitions of topics that were recreated during the load.
     pub(super) fn forget_recreated(&mut self, partition: i32) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         for topic in core::mem::take(&mut shard.recreated) {
@@ -69,7 +68,8 @@ impl TxnCoordinator {
     fn forget(&mut self, partition: i32, id: &TransactionalId, missing: Vec<TopicPartition>) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         let owed: Vec<_> = match shard.get(id).and_then(|entry| entry.pending.as_ref()) {
-            // Its record has them; when it is written, or has failed, they go.
+            // The in-flight record contains the partitions, so remove them once it succeeds or
+            // fails.
             Some(Pending::Appending { .. }) => return shard.forget_later(id, missing),
             Some(Pending::Markers { owed, .. }) => {
                 missing.iter().filter_map(|to| owed.get(to).copied()).collect()
@@ -86,7 +86,7 @@ impl TxnCoordinator {
         self.drop_stale_timers();
     }
 
-    /// What [`forget`](Self::forget) left for the end of a transition.
+    /// Applies the removals that [`forget`](Self::forget) deferred until the end of a transition.
     pub(super) fn forget_now(&mut self, partition: i32, id: &TransactionalId) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         if shard.forget_left(id) {
@@ -94,7 +94,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// Writes what is in force once more. Nothing waits for it.
+    /// Rewrites the current metadata to the log. No response waits for this.
     fn write_again(&mut self, partition: i32, id: &TransactionalId) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(id)) else {
             return;
@@ -104,8 +104,8 @@ impl TxnCoordinator {
         self.emit_append(partition, vec![record], Appending::Again(id.clone()));
     }
 
-    /// The record could not be written: later, unless another one is on its way, which lacks the
-    /// partitions as well.
+    /// Schedules a retry of a failed rewrite. The retry is postponed while another record for the
+    /// id is in flight.
     pub(super) fn not_written_again(&mut self, now: Now, partition: i32, id: TransactionalId) {
         self.after_back_off(now, 0, Timer::Again { partition, id });
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::{TxnCoordinator, TxnError, TxnState};
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
 
-/// What is in force for a transactional id, whatever is pending.
+/// The current state of a transactional id, excluding any pending transition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TxnDescription {
     /// The state.
@@ -16,9 +16,9 @@ pub struct TxnDescription {
     pub producer_epoch: ProducerEpoch,
     /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
-    /// Wall clock of the last transaction's start; -1 for none.
+    /// The wall-clock start time of the last transaction, or -1 if there is none.
     pub start_ms: i64,
-    /// The transaction's partitions; while markers are written, those that still wait.
+    /// The transaction's partitions. While markers are being written, only those still without one.
     pub partitions: Vec<TopicPartition>,
 }
 
@@ -27,8 +27,8 @@ impl TxnCoordinator {
     ///
     /// # Errors
     ///
-    /// The rows of `docs/protocol.md` §8.6: an empty id, a partition that is loading or not led
-    /// here, an id that is not known.
+    /// Fails if the id is empty or unknown, or if its partition is loading or not led by this node
+    /// (`docs/protocol.md` §8.6).
     pub fn describe(&self, transactional_id: &str) -> Result<TxnDescription, TxnError> {
         if transactional_id.is_empty() {
             return Err(TxnError::InvalidRequest);

@@ -1,5 +1,5 @@
-//! EndTxn: classic (v0-4, `docs/protocol.md` §4.4.1), with the epoch bump of KIP-890 (v5,
-//! `docs/protocol.md` §4.4.2), and what follows a persisted decision (`docs/protocol.md` §4.4.3).
+//! EndTxn without an epoch bump (v0-4, `docs/protocol.md` §4.4.1) and with the KIP-890 epoch bump
+//! (v5, §4.4.2), and the steps after the decision is persisted (§4.4.3).
 
 use alloc::sync::Arc;
 
@@ -14,18 +14,18 @@ use crate::types::{Decision, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, P
 /// No producer id and no epoch.
 const NOBODY: (ProducerId, ProducerEpoch) = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
 
-/// What the state table says about an EndTxn that got that far.
+/// The action for an EndTxn request that passed validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EndRow {
-    /// The decision is to be written.
+    /// Write the decision.
     Append,
-    /// A repeat of what was done: the same answer again.
+    /// The request is a retry of a completed one, so send the same response.
     Done,
 }
 
 impl TxnCoordinator {
-    /// Ends a producer's transaction. `v5` is EndTxn v5 and later. The answer is a
-    /// [`TxnReply::EndTxn`], once the decision is persisted and before any marker.
+    /// Ends a producer's transaction. `v5` means EndTxn v5 or later. The response is a
+    /// [`TxnReply::EndTxn`], sent once the decision is persisted and before any marker is written.
     pub fn end_txn(
         &mut self,
         now: Now,
@@ -48,7 +48,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// `Ok(None)`: an append is under way and will answer.
+    /// Returns `Ok(None)` if it started an append, whose completion sends the response.
     fn try_end(
         &mut self,
         now: Now,
@@ -78,7 +78,8 @@ impl TxnCoordinator {
                 mark!(TxnEndEmptyAbort);
             }
             if metadata.producer_epoch == ProducerEpoch::MAX && decision == Decision::Commit {
-                // Kafka refuses to count on from the last epoch; only an abort goes through.
+                // As in Kafka, the epoch cannot be bumped past its maximum, so only an abort is
+                // allowed.
                 return Err(TxnError::Unknown);
             }
             let after = self.owner_after(&metadata)?;
@@ -91,8 +92,8 @@ impl TxnCoordinator {
         Ok(None)
     }
 
-    /// Aborts an open transaction on the coordinator's own account, so that its producer is fenced
-    /// (`docs/protocol.md` §3.4). The id has no transition pending.
+    /// Aborts an open transaction on the coordinator's initiative and fences its producer
+    /// (`docs/protocol.md` §3.4). The id must have no pending transition.
     pub(super) fn fence(
         &mut self,
         now: Now,
@@ -102,7 +103,7 @@ impl TxnCoordinator {
     ) -> Result<(), TxnError> {
         let (_, entry) = self.known(id)?;
         let metadata = entry.metadata.clone();
-        // A kept transaction has two epochs, and only the records of version 2 hold them.
+        // A kept transaction has two epochs, which requires the TV2 record fields.
         let level = if metadata.is_kept() { TV2 } else { self.config.transaction_version };
         let after = if level >= TV2 { self.owner_after(&metadata)? } else { NOBODY };
         let target = metadata.prepare_fence(after, level, now.wall_ms);
@@ -110,10 +111,11 @@ impl TxnCoordinator {
         Ok(())
     }
 
-    /// Who the owner is once the transaction is over, as a record of the decision has it: a new
-    /// producer id when the epoch is exhausted, and -1 and -1 for the same id at the next epoch.
-    /// Of a kept transaction it is written out, and the epoch moves once more: a late EndTxn under
-    /// the one before must not end the transaction that comes after.
+    /// Returns the next producer id and epoch to store in the decision record: a new producer id if
+    /// the epoch is exhausted, or (-1, -1) for the same id at the next epoch.
+    ///
+    /// For a kept transaction both are always explicit, and the epoch is bumped again so that a
+    /// late EndTxn with the previous epoch cannot end the next transaction.
     fn owner_after(
         &mut self,
         metadata: &Metadata,
@@ -131,10 +133,12 @@ impl TxnCoordinator {
         }
     }
 
-    /// Whether a TV2 request may change this id: on a cluster below level 2 only if the open
-    /// transaction is a TV2 one that began before the level was lowered, and level 0 cannot store
-    /// it at all (Kafka leaves the id stuck there). A kept one is always admitted: what was
-    /// prepared must be able to end either way.
+    /// Returns whether a TV2 request may change this id.
+    ///
+    /// Below transaction.version 2, this requires an open TV2 transaction that started before the
+    /// downgrade, and version 0 cannot store it at all (Kafka leaves the id stuck in that case). A
+    /// kept transaction is always allowed, because a prepared transaction must be able to commit or
+    /// abort.
     pub(super) fn admits_tv2(&self, metadata: &Metadata) -> bool {
         let level = self.config.transaction_version;
         level >= TV2
@@ -142,9 +146,9 @@ impl TxnCoordinator {
             || (level == 1 && metadata.state == TxnState::Ongoing && metadata.client_version == TV2)
     }
 
-    /// The decision is durable: answer, then the markers (`docs/protocol.md` §4.4.3). Its other
-    /// rows cannot occur: the pending transition kept every request out, and the epochs were
-    /// compared.
+    /// Sends the response and then the markers, once the decision is durable (`docs/protocol.md`
+    /// §4.4.3). The other rows of that table cannot occur, because the pending transition blocked
+    /// all requests and the epochs were already checked.
     pub(super) fn decision_persisted(
         &mut self,
         now: Now,
@@ -172,7 +176,7 @@ impl TxnCoordinator {
     }
 }
 
-/// `docs/protocol.md` §4.4.1 rows 4 to 7, for a client.
+/// Validates an EndTxn v0-4 request (`docs/protocol.md` §4.4.1 rows 4 to 7).
 pub(crate) fn end_classic(
     metadata: &Metadata,
     pending: bool,
@@ -182,7 +186,8 @@ pub(crate) fn end_classic(
     use Decision::{Abort, Commit};
     metadata.check_owner(producer_id, producer_epoch)?;
     if metadata.is_kept() {
-        // Only EndTxn v5 can end it: without a bump its two epochs cannot be told apart.
+        // Only EndTxn v5 can end a kept transaction: without a bump, its two epochs are
+        // indistinguishable.
         return Err(TxnError::ProducerFenced);
     }
     if pending {
@@ -206,7 +211,7 @@ pub(crate) fn end_classic(
     }
 }
 
-/// `docs/protocol.md` §4.4.2 rows 4 to 7, for a client.
+/// Validates an EndTxn v5 request (`docs/protocol.md` §4.4.2 rows 4 to 7).
 pub(crate) fn end_bumped(
     metadata: &Metadata,
     pending: bool,
@@ -226,9 +231,9 @@ pub(crate) fn end_bumped(
         return Err(metadata.stranger(producer_id));
     }
     let same = metadata.is_current(producer_epoch);
-    // Only an end that raised the epoch has a repeat with the epoch below. Where an owner of old
-    // (EndTxn v0 to v4) ended the transaction, one below is a fenced owner: Kafka 4.4.0 hands it
-    // the live owner's epoch, and their sequences collide.
+    // The previous epoch indicates a retry only if the last EndTxn bumped the epoch. If a legacy
+    // producer (EndTxn v0 to v4) ended the transaction, it indicates a fenced producer. Kafka 4.4.0
+    // returns the live producer's epoch to it, and their sequences then collide.
     let bump_retry =
         metadata.client_version >= 2 && i32::from(owner_epoch) == i32::from(producer_epoch) + 1;
     let retry = bump_retry || overflow_retry;
@@ -250,8 +255,8 @@ pub(crate) fn end_bumped(
         (TxnState::PrepareCommit, Commit) | (TxnState::PrepareAbort, Abort) => {
             Err(TxnError::ConcurrentTransactions)
         }
-        // KAFKA-20785: the coordinator gave up on this producer. Kafka 4.4.0 says
-        // INVALID_TXN_STATE, which clients take for a bug of their own; fenced is what it is.
+        // KAFKA-20785: the coordinator aborted this transaction, so the producer is fenced. Kafka
+        // 4.4.0 returns INVALID_TXN_STATE, which clients treat as a client bug.
         (TxnState::CompleteAbort | TxnState::PrepareAbort, Commit)
             if bump_retry && metadata.aborted_by_coordinator =>
         {

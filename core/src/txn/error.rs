@@ -1,43 +1,44 @@
-//! Why the transaction coordinator refuses, and what the log answered it.
+//! Errors of the transaction coordinator and of appends to the transaction log.
 
-/// Why a request to the coordinator was refused. [`crate::error`] turns it into a Kafka code.
+/// The error for a request that the coordinator rejected. It converts to a Kafka error code
+/// ([`crate::error`]).
 ///
-/// Older request versions know fewer codes; the API layer translates the final answer:
+/// Older request versions support fewer codes, so the API layer translates the response:
 /// [`ProducerFenced`](Self::ProducerFenced) becomes INVALID_PRODUCER_EPOCH for InitProducerId
 /// before v4 and for AddPartitionsToTxn, AddOffsetsToTxn and EndTxn before v2 (`docs/protocol.md`
 /// §3.1, §4.2 to §4.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum TxnError {
-    /// A missing or empty transactional id, or half of a producer identity.
+    /// The transactional id is missing or empty, or only one of producer id and epoch is set.
     #[error("the request is malformed")]
     InvalidRequest,
-    /// The id's partition is still being read.
+    /// The id's partition is still loading.
     #[error("the coordinator is loading")]
     LoadInProgress,
-    /// The id's partition is not led here, or no longer, or its log has failed.
-    #[error("this is not the coordinator of the transactional id")]
+    /// This node does not lead the id's partition, or its log has failed.
+    #[error("this broker is not the coordinator for the transactional id")]
     NotCoordinator,
-    /// The transaction log did not take the record; a later attempt may work.
-    #[error("the transaction log cannot be written at the moment")]
+    /// The append to the transaction log failed. A retry may succeed.
+    #[error("the transaction log is temporarily unavailable")]
     NotAvailable,
-    /// No block of producer ids is at hand yet.
-    #[error("no producer id is at hand yet")]
+    /// No block of producer ids has been allocated yet.
+    #[error("no producer id is available yet")]
     ProducerIdsNotAvailable,
     /// The id is unknown (never used, or expired) or belongs to another producer id.
     #[error("the producer id does not belong to the transactional id")]
     InvalidProducerIdMapping,
-    /// A newer producer, or the coordinator itself, has taken over.
+    /// A newer producer instance or the coordinator has fenced the producer.
     #[error("the producer is fenced")]
     ProducerFenced,
-    /// A transition is under way; the same request later will be decided.
-    #[error("another transition of the transactional id is under way")]
+    /// Another transition is in progress. The client should retry.
+    #[error("another operation on the transactional id is in progress")]
     ConcurrentTransactions,
-    /// The request does not fit the transaction's state.
-    #[error("the request does not fit the state of the transaction")]
+    /// The request is not valid in the transaction's current state.
+    #[error("the request is invalid in the current transaction state")]
     InvalidTxnState,
-    /// The timeout is not within 1 ms and `transaction.max.timeout.ms`.
-    #[error("the transaction timeout is out of bounds")]
+    /// The timeout is not between 1 ms and `transaction.max.timeout.ms`.
+    #[error("the transaction timeout must be between 1 ms and transaction.max.timeout.ms")]
     InvalidTransactionTimeout,
     /// `transaction.two.phase.commit.enable` is off.
     #[error("two-phase commit is not enabled")]
@@ -45,34 +46,34 @@ pub enum TxnError {
     /// A TV2 request, or `keep_prepared_txn`, on a cluster whose transaction.version is below 2.
     #[error("the cluster's transaction.version is below 2")]
     VersionNotEnabled,
-    /// Verification: the partition is not part of the transaction; it must be aborted.
+    /// Verification found that the partition is not part of the transaction, which must be aborted.
     #[error("the partition is not part of the transaction")]
     TransactionAbortable,
-    /// DescribeTransactions of an id that is not known.
-    #[error("there is no such transactional id")]
+    /// DescribeTransactions was called for an unknown id.
+    #[error("transactional id not found")]
     TransactionalIdNotFound,
-    /// The pattern of ListTransactions is not a regular expression, or too big a one.
-    #[error("the pattern is not a regular expression")]
+    /// The ListTransactions pattern is invalid or too large.
+    #[error("the pattern is not a valid regular expression or is too large")]
     InvalidRegularExpression,
-    /// A case that Kafka answers with an internal error.
-    #[error("internal error of the coordinator")]
+    /// A case in which Kafka returns an internal error.
+    #[error("internal coordinator error")]
     Unknown,
 }
 
-/// Why an append to `__transaction_state` failed (`docs/protocol.md` §5.4).
+/// The error of a failed append to `__transaction_state` (`docs/protocol.md` §5.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum LogAppendError {
-    /// The storage failed; nothing of the batch is in the log.
-    #[error("the storage failed")]
+    /// A storage error occurred, and no part of the batch is in the log.
+    #[error("storage error")]
     Storage,
-    /// The partition is not led here any more.
-    #[error("the partition is not led here")]
+    /// This node no longer leads the partition.
+    #[error("this broker is not the leader of the partition")]
     NotLeader,
-    /// The batch does not fit the topic's limits.
+    /// The batch exceeds the topic's limits.
     #[error("the batch is too large")]
     TooLarge,
-    /// Unknown partition, too few replicas, or a timeout: worth another attempt.
-    #[error("the partition is not available at the moment")]
+    /// A retriable error: unknown partition, too few replicas, or a timeout.
+    #[error("the partition is temporarily unavailable")]
     NotAvailable,
 }
 

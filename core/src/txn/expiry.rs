@@ -1,7 +1,7 @@
-//! The sweep that forgets transactional ids which were idle too long (`docs/protocol.md` §5.7).
+//! The periodic sweep that expires idle transactional ids (`docs/protocol.md` §5.7).
 //!
-//! Tombstones are written in batches of a bounded size; an id whose tombstone failed is as it was
-//! and is tried at the next sweep.
+//! Tombstones are written in batches of bounded size. If a write fails, its ids are unchanged and
+//! the next sweep retries them.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use crate::mark;
 use crate::time::Now;
 
 impl TxnCoordinator {
-    /// Writes tombstones for what is idle too long, if a sweep is due.
+    /// Writes tombstones for expired ids, if a sweep is due.
     pub(super) fn sweep_expired(&mut self, now: Now) {
         if self.expiry_sweep_at.is_none_or(|at| at > now.at) {
             return;

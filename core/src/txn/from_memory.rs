@@ -1,11 +1,12 @@
-//! What a coordinator promises from memory alone: that a partition is part of a transaction, that
-//! a transaction has ended as asked.
+//! Guards against stale responses that are based only on in-memory state, such as that a partition
+//! is part of a transaction or that a transaction has ended.
 //!
-//! One of several nodes may have been replaced and not know. What it appends is refused then; an
-//! answer that appends nothing is not, and with EndTxn v0 to v4 the producer's next transaction
-//! looks like the one in its memory. So it took the offsets of a transaction that the coordinator
-//! in office never heard of, and no marker ended them. A member therefore writes what is in force
-//! once more, and answers when that is persisted.
+//! A clustered coordinator may have been replaced without knowing it. Its appends then fail, but a
+//! response that needs no append would still be sent. With EndTxn v0 to v4, the producer's next
+//! transaction is indistinguishable from the one in the stale state. The broker could then accept
+//! offsets for a transaction that the current coordinator does not know and that no marker ends. A
+//! clustered coordinator therefore rewrites the current metadata and responds only once that record
+//! is persisted.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -18,23 +19,24 @@ use super::{
 use crate::mark;
 
 impl TxnCoordinator {
-    /// From here on another node may lead a partition without this one having heard of it.
+    /// Declares that another node can take over a partition before this node learns of it.
     pub fn may_be_replaced(&mut self) {
         self.replaceable = true;
     }
 
-    /// Its answers leave the node only while, by the clocks, nobody can have replaced it. That is enough
-    /// for a verification, which only guards against batches that come late.
+    /// Declares that responses are sent only while this node holds a valid lease. The lease relies
+    /// on clocks, which is sufficient for verification because it only guards against late batches.
     pub(crate) const fn answers_within_a_lease(&mut self) {
         self.is_leased = true;
     }
 
-    /// Whether the answer to a marker is still awaited.
+    /// Returns whether the response to a marker is still outstanding.
     pub(crate) fn owes(&self, token: MarkerToken) -> bool {
         self.markers.contains_key(&token)
     }
 
-    /// Answers what memory says of a known id.
+    /// Sends a response based on the in-memory state of a known id, confirming it first if
+    /// necessary.
     pub(super) fn answer_known(&mut self, to: TxnReplyTo, id: &str, reply: TxnReply) {
         if !self.replaceable || (self.is_leased && matches!(reply, TxnReply::Verify(_))) {
             return self.reply(to, reply);
@@ -43,7 +45,7 @@ impl TxnCoordinator {
             Ok(known) => known,
             Err(error) => return self.reply(to, reply.refused(error)),
         };
-        // A newer record is on its way, and what is in force must not come behind it.
+        // A newer record is in flight, and the current metadata must not be written after it.
         if matches!(entry.pending, Some(Pending::Appending { .. } | Pending::Expiring { .. })) {
             return self.reply(to, reply.refused(TxnError::ConcurrentTransactions));
         }
@@ -56,7 +58,7 @@ impl TxnCoordinator {
 }
 
 impl TxnReply {
-    /// The same answer, with an error in place of what was promised.
+    /// Returns the same kind of response with `error` in place of success.
     pub(super) fn refused(self, error: TxnError) -> Self {
         match self {
             Self::InitProducerId(_) => Self::InitProducerId(Err(error)),

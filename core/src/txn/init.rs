@@ -1,16 +1,18 @@
-//! InitProducerId (`docs/protocol.md` §3.1 row 4, §3.2, §3.3), with the two-phase commit of KIP-939.
+//! InitProducerId (`docs/protocol.md` §3.1 row 4, §3.2, §3.3), including the two-phase commit of
+//! KIP-939.
 //!
 //! # Two-phase commit
 //!
-//! * With `enable_2pc` the transactions have no timeout, recorded as `i32::MAX` ms.
-//! * `keep_prepared` leaves an open transaction as it is. It goes on being open under the producer
-//!   id and epoch of its records; its owner, who alone can end it, gets the next epoch, so that the
-//!   instance before is fenced. Both are in one record (`next_producer_id`, `next_producer_epoch`),
-//!   each further `keep_prepared` moves the owner once more, and EndTxn v5 ends it.
-//! * Without `keep_prepared` the open transaction is aborted, also a kept one: that is how an
-//!   administrator gives up on a coordinator that will never come back.
+//! * With `enable_2pc`, transactions have no timeout. This is stored as `i32::MAX` ms.
+//! * `keep_prepared` leaves an open transaction open; it is then called *kept*. It retains the
+//!   producer id and epoch of its records. The new producer instance becomes its *owner*, the only
+//!   instance that can end it, and gets the next epoch, which fences the previous instance. One
+//!   record stores both (`next_producer_id` and `next_producer_epoch` identify the owner). Each
+//!   further `keep_prepared` bumps the owner's epoch again, and EndTxn v5 ends the transaction.
+//! * Without `keep_prepared`, an open transaction is aborted, even a kept one. This lets an
+//!   administrator abort a transaction whose external coordinator is permanently gone.
 //!
-//! Apache Kafka 4.4.0 answers `keep_prepared` UNSUPPORTED_VERSION; the rules here are those of the
+//! Apache Kafka 4.4.0 rejects `keep_prepared` with UNSUPPORTED_VERSION. This module follows the
 //! KIP.
 
 use super::metadata::{EXHAUSTED_EPOCH, Metadata, NO_TIMEOUT_MS, TV2};
@@ -22,49 +24,49 @@ use crate::mark;
 use crate::time::Now;
 use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
 
-/// The request.
+/// The parameters of an InitProducerId request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct InitProducerId {
     /// The transactional id; `None` for a producer that is only idempotent.
     pub transactional_id: Option<TransactionalId>,
     /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The producer id to go on with; -1 for none.
+    /// The producer's current id, or -1.
     pub producer_id: ProducerId,
-    /// Its epoch; -1 for none.
+    /// The producer's current epoch, or -1.
     pub producer_epoch: ProducerEpoch,
-    /// KIP-939: the transaction is ended from outside and never times out.
+    /// KIP-939: an external coordinator ends the transaction, and it never times out.
     pub enable_2pc: bool,
-    /// KIP-939: leave an open transaction as it is, and take over the right to end it.
+    /// KIP-939: leave an open transaction open and become its owner.
     pub keep_prepared: bool,
 }
 
-/// The answer to InitProducerId.
+/// The result of a successful InitProducerId request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Initialized {
-    /// The producer id from here on.
+    /// The producer id to use.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch to use.
     pub producer_epoch: ProducerEpoch,
-    /// The producer id and epoch that the records of a kept transaction have: what the outer
-    /// coordinator knows it by. `None` if no transaction was open.
+    /// The producer id and epoch of a kept transaction's records, by which the external coordinator
+    /// identifies it. `None` if no transaction was open.
     pub ongoing: Option<(ProducerId, ProducerEpoch)>,
 }
 
 type Producer = (ProducerId, ProducerEpoch);
 
-/// What a request wants beyond a producer id and epoch.
+/// The validated options of an InitProducerId request.
 #[derive(Clone, Copy)]
 struct Wish {
-    /// The producer that it names, to go on with.
+    /// The producer id and epoch that the client wants to resume from.
     expected: Option<Producer>,
     timeout_ms: i32,
     keep: bool,
 }
 
 impl TxnCoordinator {
-    /// Gives a producer its id and epoch. The answer is a [`TxnReply::InitProducerId`], once the
-    /// record is persisted.
+    /// Assigns a producer id and epoch. The response is a [`TxnReply::InitProducerId`], sent once
+    /// the record is persisted.
     pub fn init_producer_id(&mut self, now: Now, to: RequestId, request: InitProducerId) {
         match self.try_init(now, to, request) {
             Ok(None) => {}
@@ -79,7 +81,7 @@ impl TxnCoordinator {
         self.arm_sweeps(now);
     }
 
-    /// `Ok(None)`: an append is under way and will answer.
+    /// Returns `Ok(None)` if it started an append, whose completion sends the response.
     fn try_init(
         &mut self,
         now: Now,
@@ -121,8 +123,9 @@ impl TxnCoordinator {
         self.init_known(now, to, &id, wish).map(|()| None)
     }
 
-    /// Whether a transaction may be kept at all. Only a new instance keeps one, so it names no
-    /// producer; and only EndTxn v5 can end what was kept.
+    /// Checks the preconditions of `keep_prepared`. Only a new instance may keep a transaction, so
+    /// the request must have no producer id. TV2 is required because only EndTxn v5 can end a kept
+    /// transaction.
     fn check_keep(&self, expected: Option<Producer>) -> Result<(), TxnError> {
         if expected.is_some() {
             Err(TxnError::InvalidRequest)
@@ -134,8 +137,8 @@ impl TxnCoordinator {
         }
     }
 
-    /// The branch on the current metadata, `docs/protocol.md` §3.3. An append is under way then and
-    /// will answer.
+    /// Handles the request according to the id's current state (`docs/protocol.md` §3.3). On
+    /// success, an append is in flight and its completion sends the response.
     fn init_known(
         &mut self,
         now: Now,
@@ -177,7 +180,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// The producer id, epoch and last epoch that follow where no transaction is open.
+    /// Returns the next producer id, epoch and last epoch when no transaction is open.
     fn next_producer(
         &mut self,
         metadata: &Metadata,
@@ -195,7 +198,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// The owner that follows the one of an open transaction.
+    /// Returns the producer id and epoch for the next owner of an open transaction.
     fn next_owner(&mut self, metadata: &Metadata) -> Result<Producer, TxnError> {
         if metadata.is_exhausted() {
             mark!(TxnPidRotated);
@@ -207,9 +210,9 @@ impl TxnCoordinator {
     }
 }
 
-/// `docs/protocol.md` §3.3 row 2: whether a producer that names itself may go on. Where a
-/// coordinator outside waits for the open transaction only its owner may: for Apache Kafka any
-/// epoch of the producer id will do, and a fenced owner would abort what was promised to commit.
+/// Returns whether a client may resume from the given producer id and epoch (`docs/protocol.md`
+/// §3.3 row 2). For an open two-phase transaction, only the owner may. Apache Kafka accepts any
+/// epoch of the producer id, which would let a fenced instance abort a prepared transaction.
 fn may_resume(metadata: &Metadata, (producer_id, epoch): Producer) -> bool {
     if metadata.state == TxnState::Ongoing && metadata.is_two_phase() {
         return metadata.client() == (producer_id, epoch);
@@ -219,7 +222,7 @@ fn may_resume(metadata: &Metadata, (producer_id, epoch): Producer) -> bool {
         || (producer_id == metadata.previous_producer_id && epoch >= EXHAUSTED_EPOCH)
 }
 
-/// The next epoch and last epoch (Kafka's `prepareIncrementProducerEpoch`).
+/// Returns the next epoch and last epoch (Kafka's `prepareIncrementProducerEpoch`).
 fn increment(
     metadata: &Metadata,
     expected: Option<Producer>,

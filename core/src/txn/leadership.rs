@@ -1,12 +1,13 @@
-//! Becoming and ceasing to be the coordinator of a partition (`docs/protocol.md` §5.5).
+//! Loading and unloading a partition of `__transaction_state` when leadership changes
+//! (`docs/protocol.md` §5.5).
 //!
-//! Replay takes the last value of each key; a tombstone removes it; records of a newer format are
-//! skipped by their key. Then every Prepare* goes on with *all* its markers, under the new
-//! coordinator epoch, and what was Ongoing times out by its persisted start.
+//! Replay keeps the last value of each key. A tombstone removes the key, and records with an
+//! unknown key version are skipped. After loading, each transaction in PrepareCommit or
+//! PrepareAbort resends *all* its markers with the new coordinator epoch, and Ongoing transactions
+//! time out based on their persisted start time.
 //!
-//! Kafka ends the replay at a record it cannot read and serves what it has read, which may be older
-//! than what it wrote. Here the caller is told, and the partition is not served: a state that
-//! cannot be read is never taken for the one before it.
+//! Kafka stops replaying at an unreadable record and serves the state loaded so far, which may be
+//! stale. Verdict returns an error to the caller and does not serve the partition.
 
 use alloc::vec::Vec;
 
@@ -19,19 +20,20 @@ use crate::mark;
 use crate::time::Now;
 
 impl TxnCoordinator {
-    /// Begins loading a partition of `__transaction_state` that this node leads from now on, at
-    /// this leader epoch. Its ids are answered COORDINATOR_LOAD_IN_PROGRESS meanwhile.
+    /// Starts loading a partition of `__transaction_state` that this node now leads at the given
+    /// epoch. Until loading finishes, requests for its ids get COORDINATOR_LOAD_IN_PROGRESS.
     pub fn load(&mut self, now: Now, partition: i32, coordinator_epoch: i32) {
         self.drop_markers(partition);
         self.shards.insert(partition, Shard::new(now, coordinator_epoch, self.next_generation));
         self.next_generation += 1;
     }
 
-    /// One record of a partition that is loading, in log order.
+    /// Replays one record of a loading partition. Records must be passed in log order.
     ///
     /// # Errors
     ///
-    /// [`TxnRecordError`] when the record cannot be read; the partition must not be served then.
+    /// Returns a [`TxnRecordError`] if the record cannot be decoded. The partition must then not be
+    /// served.
     pub fn load_record(
         &mut self,
         partition: i32,
@@ -43,7 +45,7 @@ impl TxnCoordinator {
         };
         let id = match records::decode_key(key) {
             Ok(id) => id,
-            // A kind of record that is still to come: it says nothing of any transactional id.
+            // A record type from a newer version, which holds no transactional id state.
             Err(TxnRecordError::UnknownVersion) => {
                 mark!(TxnLoadRecordSkipped);
                 return Ok(());
@@ -57,7 +59,7 @@ impl TxnCoordinator {
         Ok(())
     }
 
-    /// The partition was read to its end: it is active, and decided transactions go on.
+    /// Finishes loading a partition, activates it and resumes its decided transactions.
     pub fn loaded(&mut self, now: Now, partition: i32) {
         let Some(shard) = self.shards.get_mut(&partition).filter(|shard| shard.loading) else {
             return;
@@ -80,8 +82,8 @@ impl TxnCoordinator {
         self.arm_sweeps(now);
     }
 
-    /// This node leads the partition no longer: everything of it is dropped, and requests that
-    /// wait for an append are answered NOT_COORDINATOR when its outcome comes.
+    /// Drops all state of a partition that this node no longer leads. Requests waiting for an
+    /// append get NOT_COORDINATOR when it completes.
     pub fn resign(&mut self, partition: i32) {
         if self.shards.remove(&partition).is_some() {
             self.drop_markers(partition);

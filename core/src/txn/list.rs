@@ -10,16 +10,16 @@ use super::{TxnCoordinator, TxnError, TxnState};
 use crate::pattern::whole_match;
 use crate::types::ProducerId;
 
-/// What to list; all filters must hold.
+/// The filters of a ListTransactions request. An id must match all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ListFilters {
-    /// Exact names of states; empty for any.
+    /// Exact state names; empty for any.
     pub states: Vec<String>,
     /// Producer ids; empty for any.
     pub producer_ids: Vec<ProducerId>,
-    /// Only transactions that run longer than this many milliseconds; `None` for any.
+    /// Only transactions running for longer than this many milliseconds; `None` for any.
     pub duration_ms: Option<i64>,
-    /// A regular expression for the whole transactional id; empty for any.
+    /// A regular expression that must match the entire transactional id; empty for any.
     pub transactional_id_pattern: String,
 }
 
@@ -34,22 +34,23 @@ pub struct ListedTxn {
     pub state: TxnState,
 }
 
-/// The answer to ListTransactions.
+/// The result of ListTransactions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TxnListing {
-    /// Names in the state filter that are no states.
+    /// The names in the state filter that are not valid states.
     pub unknown_states: Vec<String>,
-    /// What matches, by partition and id.
+    /// The matching transactions, ordered by partition and id.
     pub transactions: Vec<ListedTxn>,
 }
 
 impl TxnCoordinator {
-    /// Lists the transactional ids of the partitions led here. `now_ms` is the wall clock.
+    /// Lists the transactional ids of the partitions that this node leads. `now_ms` is the
+    /// wall-clock time.
     ///
     /// # Errors
     ///
-    /// [`TxnError::LoadInProgress`] while any partition loads;
-    /// [`TxnError::InvalidRegularExpression`] for a pattern that is none or too big.
+    /// Returns [`TxnError::LoadInProgress`] while any partition is loading, and
+    /// [`TxnError::InvalidRegularExpression`] if the pattern is invalid or too large.
     pub fn list(&self, now_ms: i64, filters: &ListFilters) -> Result<TxnListing, TxnError> {
         if self.shards.values().any(|shard| shard.loading) {
             return Err(TxnError::LoadInProgress);

@@ -1,9 +1,9 @@
-//! The markers of a decided transaction: one per partition, tried until each has answered
-//! (`docs/protocol.md` §6.1-6.3).
+//! Sends the markers of a decided transaction, one per partition, and retries until each is
+//! acknowledged (`docs/protocol.md` §6.1-6.3).
 //!
-//! A partition whose topic is gone for good is reported as done by the node. One that is merely
-//! not known *yet* is an error and is tried again: Kafka 4.4.0 takes it for deleted during a
-//! start, and leaves its records behind a stuck last stable offset.
+//! The node reports success for a partition whose topic was deleted. A partition that is not known
+//! *yet* is an error and is retried. Kafka 4.4.0 treats such a partition as deleted during startup,
+//! which leaves its last stable offset stuck.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,12 +17,12 @@ use crate::mark;
 use crate::time::Now;
 use crate::types::{Marker, TopicPartition};
 
-/// The first back-off of a retry, in milliseconds; it doubles up to the last.
+/// The initial retry backoff in milliseconds. It doubles with each attempt, up to the maximum.
 const FIRST_BACK_OFF_MS: u64 = 20;
-/// The longest back-off of a retry, in milliseconds.
+/// The maximum retry backoff in milliseconds.
 const LAST_BACK_OFF_MS: u64 = 1_000;
 
-/// What an answer to a marker means.
+/// The action to take for a marker response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Done,
@@ -31,7 +31,8 @@ enum Verdict {
 }
 
 impl TxnCoordinator {
-    /// A marker for each partition of a persisted decision; without partitions, Complete*.
+    /// Sends a marker to each partition of a decided transaction. If it has no partitions, writes
+    /// the completion record directly.
     pub(super) fn send_markers(
         &mut self,
         partition: i32,
@@ -69,20 +70,22 @@ impl TxnCoordinator {
         let Some(task) = self.markers.get(&token) else { return };
         let Some(shard) = self.shards.get(&task.partition) else { return };
         let Some(metadata) = shard.get(&task.id).map(|entry| &entry.metadata) else { return };
-        let decision =
-            metadata.decision().expect("protocol 6.1: markers are owed by Prepare* only");
+        let decision = metadata
+            .decision()
+            .expect("protocol 6.1: markers are sent only in PrepareCommit or PrepareAbort");
         let marker = Marker {
             producer_id: metadata.producer_id,
             producer_epoch: metadata.producer_epoch,
             decision,
             coordinator_epoch: shard.coordinator_epoch,
-            // 0 to 2 when we wrote it; anything else in a record asks for the strict rule.
+            // Verdict writes 0 to 2. A value that does not fit in an i8 selects strict epoch
+            // validation.
             transaction_version: i8::try_from(metadata.client_version).unwrap_or(i8::MAX),
         };
         self.effects.push_back(TxnEffect::Marker { to: task.to.clone(), marker, token });
     }
 
-    /// A leader answered a marker. A token that is no longer owed is ignored.
+    /// Handles a leader's response to a marker. A token that is no longer outstanding is ignored.
     pub fn marker_done(&mut self, now: Now, token: MarkerToken, result: Result<(), ErrorCode>) {
         let Some(task) = self.markers.remove(&token) else { return };
         match judge(result) {
@@ -93,7 +96,7 @@ impl TxnCoordinator {
                 self.try_again(now, MarkerTask { attempts: attempts.saturating_add(1), ..task });
             }
             Verdict::GiveUp => {
-                // Only beside a newer coordinator: on one node nothing comes here.
+                // This happens only if a newer coordinator exists, so never on a standalone node.
                 self.markers
                     .retain(|_, other| other.partition != task.partition || other.id != task.id);
                 self.drop_stale_timers();
@@ -109,7 +112,10 @@ impl TxnCoordinator {
         }
         let pending = shard.pending_mut(&task.id).and_then(Option::take);
         let Some(Pending::Markers { complete, .. }) = pending else {
-            unreachable!("protocol 6.3: the last marker of {} was owed by nothing", task.id);
+            unreachable!(
+                "protocol 6.3: last marker of {} completed without a pending transition",
+                task.id
+            );
         };
         self.append_transition(task.partition, &task.id, complete, Then::Done { attempts: 0 });
     }
@@ -165,7 +171,8 @@ impl TxnCoordinator {
         }
     }
 
-    /// Forgets every marker of a partition: its new leader, or the load, begins anew.
+    /// Drops all outstanding markers and retries of a partition. The new leader, or the reload,
+    /// sends them again.
     pub(super) fn drop_markers(&mut self, partition: i32) {
         self.markers.retain(|_, task| task.partition != partition);
         self.timers.retain(|(_, timer)| {
@@ -184,8 +191,8 @@ impl TxnCoordinator {
     }
 }
 
-/// `docs/protocol.md` §6.2. What Kafka calls an internal error is tried again here: a decision is
-/// owed.
+/// Classifies a marker response (`docs/protocol.md` §6.2). Errors that Kafka treats as internal are
+/// retried, because the decision must reach every partition.
 fn judge(result: Result<(), ErrorCode>) -> Verdict {
     match result {
         Ok(())

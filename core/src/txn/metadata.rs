@@ -1,13 +1,13 @@
-//! What the coordinator knows about one transactional id, and how each transition changes it.
+//! The coordinator's state for one transactional id, and the effect of each transition on it.
 //!
-//! Kafka's `TransactionMetadata`, `docs/protocol.md` §5.2 (fields per transition) and §5.3 (what
-//! must hold when a transition is completed). A `prepare_*` makes the *next* metadata and changes
-//! nothing: it becomes the current one when its record is persisted.
+//! See Kafka's `TransactionMetadata`, and `docs/protocol.md` §5.2 (fields per transition) and §5.3
+//! (conditions for completing a transition). Each `prepare_*` method returns the *next* metadata
+//! without changing the current one. The next metadata takes effect when its record is persisted.
 //!
-//! Different from Kafka on purpose: with transaction versions 0 and 1 Kafka raises the epoch in
-//! memory before the abort of a fenced transaction is written, and remembers a failed write in
-//! `hasFailedEpochFence` so as not to raise it twice (KAFKA-9666). Here a fence is part of the
-//! prepared metadata in every version, so that a failed write changes nothing.
+//! One difference from Kafka is deliberate. With transaction versions 0 and 1, Kafka bumps the
+//! epoch in memory before it writes the abort of a fenced transaction, and records a failed write
+//! in `hasFailedEpochFence` to avoid a second bump (KAFKA-9666). In Verdict the bump is part of the
+//! prepared metadata in every version, so a failed write changes nothing.
 
 use alloc::collections::BTreeSet;
 
@@ -18,39 +18,41 @@ use crate::types::{
 
 /// The start timestamp of an id without a transaction.
 pub(crate) const NO_TIMESTAMP: i64 = -1;
-/// From this epoch on the producer id has to be replaced (`isEpochExhausted`).
+/// The epoch at which the producer id must be rotated (`isEpochExhausted`).
 pub(crate) const EXHAUSTED_EPOCH: ProducerEpoch = ProducerEpoch::MAX - 1;
 /// The timeout of a transaction that never times out (two-phase commit).
 pub(crate) const NO_TIMEOUT_MS: i32 = i32::MAX;
-/// The transaction version from which every transaction has an epoch of its own (KIP-890).
+/// The first transaction version in which every transaction has its own epoch (KIP-890).
 pub(crate) const TV2: i16 = 2;
 
 /// The state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Metadata {
-    /// The producer id in force.
+    /// The current producer id.
     pub(crate) producer_id: ProducerId,
     /// The producer id before the last transition.
     pub(crate) previous_producer_id: ProducerId,
-    /// The producer id that Complete* switches to; -1 if it keeps the current one. Of a kept
-    /// transaction the producer id of its owner, see [`client`](Self::client).
+    /// The producer id to switch to on completion, or -1 to keep the current one. For a kept
+    /// transaction, the producer id of its owner; see [`client`](Self::client).
     pub(crate) next_producer_id: ProducerId,
-    /// The epoch in force; -1 for an id whose first record was not written yet.
+    /// The current epoch, or -1 if the id's first record has not been written yet.
     pub(crate) producer_epoch: ProducerEpoch,
-    /// Of a kept transaction (KIP-939) the epoch of its owner, else -1.
+    /// The owner's epoch for a kept transaction (KIP-939), otherwise -1.
     pub(crate) next_producer_epoch: ProducerEpoch,
-    /// The owner's epoch before the last bump, to recognise a repeated request. Apache Kafka
-    /// 4.4.0 forgets it at a reload (KAFKA-20357).
+    /// The owner's epoch before the last bump, used to recognise retries. Apache Kafka 4.4.0 loses
+    /// it on reload (KAFKA-20357).
     pub(crate) last_producer_epoch: ProducerEpoch,
-    /// After how many milliseconds an open transaction is aborted; `i32::MAX` means never.
+    /// The transaction timeout in milliseconds; `i32::MAX` means no timeout.
     pub(crate) timeout_ms: i32,
     /// The state.
     pub(crate) state: TxnState,
-    /// The partitions of the transaction; while prepared, those whose marker is still owed.
+    /// The partitions of the transaction. In a prepared state, only those whose marker is
+    /// outstanding.
     pub(crate) partitions: BTreeSet<TopicPartition>,
-    /// Wall clock of the last transaction's start; -1 if there was none since InitProducerId.
+    /// The wall-clock start time of the last transaction, or -1 if there was none since
+    /// InitProducerId.
     pub(crate) start_ms: i64,
-    /// Wall clock of the last transition.
+    /// The wall-clock time of the last transition.
     pub(crate) last_update_ms: i64,
     /// The transaction version of the last client, 0 or 2; the markers carry it.
     pub(crate) client_version: i16,
@@ -59,7 +61,7 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// An id that has no record yet.
+    /// Creates the metadata for an id that has no record yet.
     pub(crate) fn new(producer_id: ProducerId, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer_id,
@@ -78,13 +80,13 @@ impl Metadata {
         }
     }
 
-    /// Whether the transaction was kept by an InitProducerId (KIP-939): its records have the
-    /// producer id and epoch in force, its owner has the next ones.
+    /// Returns whether InitProducerId kept the transaction (KIP-939). Its records then use the
+    /// current producer id and epoch, and its owner uses the next ones.
     pub(crate) const fn is_kept(&self) -> bool {
         self.next_producer_epoch != NO_PRODUCER_EPOCH
     }
 
-    /// The producer id and epoch that a client must name to act.
+    /// Returns the producer id and epoch that client requests must carry.
     pub(crate) const fn client(&self) -> (ProducerId, ProducerEpoch) {
         if self.is_kept() {
             (self.next_producer_id, self.next_producer_epoch)
@@ -93,23 +95,23 @@ impl Metadata {
         }
     }
 
-    /// Whether the owner's epoch has to be replaced by a new producer id.
+    /// Returns whether the owner's epoch is exhausted, so that it needs a new producer id.
     pub(crate) const fn is_exhausted(&self) -> bool {
         self.client().1 >= EXHAUSTED_EPOCH
     }
 
-    /// Whether a producer's epoch is the owner's. None is while the id's first record was not
-    /// written: only InitProducerId may go on with such an id.
+    /// Returns whether `epoch` is the owner's epoch. No epoch matches before the id's first record
+    /// is written, so only InitProducerId can succeed then.
     pub(crate) const fn is_current(&self, epoch: ProducerEpoch) -> bool {
         epoch == self.client().1 && epoch != NO_PRODUCER_EPOCH
     }
 
-    /// Whether the transaction waits for a coordinator outside, however long (KIP-939).
+    /// Returns whether an external coordinator decides the transaction (KIP-939).
     pub(crate) const fn is_two_phase(&self) -> bool {
         self.timeout_ms == NO_TIMEOUT_MS || self.is_kept()
     }
 
-    /// Whether a request comes from the owner, and else why not.
+    /// Checks that the producer id and epoch are the owner's.
     pub(crate) fn check_owner(
         &self,
         producer_id: ProducerId,
@@ -124,8 +126,8 @@ impl Metadata {
         }
     }
 
-    /// What is told to a producer id that is not the owner's. The one that a kept transaction began
-    /// under was the owner's until it was kept.
+    /// Returns the error for a producer id that is not the owner's. The original producer id of a
+    /// kept transaction belongs to a previous owner, so it is reported as fenced.
     pub(crate) const fn stranger(&self, producer_id: ProducerId) -> TxnError {
         if self.is_kept() && self.producer_id == producer_id {
             TxnError::ProducerFenced
@@ -134,8 +136,8 @@ impl Metadata {
         }
     }
 
-    /// How long an open transaction has left, by its persisted start and the wall clock. One that
-    /// began in the future, as the clock has it now, has all of its time.
+    /// Returns the time until an open transaction times out, based on its persisted start time and
+    /// the wall clock. A start time in the future gives the full timeout.
     pub(crate) fn left_ms(&self, now_ms: i64) -> Option<u64> {
         let age_ms = u64::try_from(now_ms.saturating_sub(self.start_ms)).unwrap_or(0);
         let timeout_ms = u64::try_from(self.timeout_ms).unwrap_or(0);
@@ -143,7 +145,7 @@ impl Metadata {
         times_out.then(|| timeout_ms.saturating_sub(age_ms))
     }
 
-    /// The decision of a prepared transaction.
+    /// Returns the decision of a prepared transaction.
     pub(crate) const fn decision(&self) -> Option<Decision> {
         match self.state {
             TxnState::PrepareCommit => Some(Decision::Commit),
@@ -152,7 +154,7 @@ impl Metadata {
         }
     }
 
-    /// The next metadata in `state`, with what every transition sets.
+    /// Returns the next metadata in `state`, with the fields that every transition sets.
     fn next(&self, state: TxnState, now_ms: i64) -> Self {
         state.assert_may_follow(self.state);
         Self {
@@ -164,7 +166,8 @@ impl Metadata {
         }
     }
 
-    /// InitProducerId: to Empty, under this producer id, epoch and last epoch.
+    /// Prepares the InitProducerId transition to Empty, with the given producer id, epoch and last
+    /// epoch.
     pub(crate) fn prepare_init(
         &self,
         producer_id: ProducerId,
@@ -172,8 +175,8 @@ impl Metadata {
         timeout_ms: i32,
         now_ms: i64,
     ) -> Self {
-        // A repeat changes nothing, so that the next repeat is recognised as well. Apache Kafka
-        // forgets the id before the rotation with the first repeat.
+        // A retry changes nothing, so that further retries are recognised too. Apache Kafka loses
+        // the producer id from before the rotation on the first retry.
         let repeat = (producer_id, epoch) == (self.producer_id, self.producer_epoch);
         Self {
             previous_producer_id: if repeat { self.previous_producer_id } else { self.producer_id },
@@ -187,8 +190,8 @@ impl Metadata {
         }
     }
 
-    /// InitProducerId that keeps an open transaction: to Ongoing under another owner. An open
-    /// transaction may lose its timeout by that, and never get one.
+    /// Prepares the InitProducerId transition that keeps an open transaction Ongoing under a new
+    /// owner. This can remove the transaction's timeout, but never adds one.
     pub(crate) fn prepare_keep(
         &self,
         (next_producer_id, next_producer_epoch): (ProducerId, ProducerEpoch),
@@ -204,7 +207,7 @@ impl Metadata {
         }
     }
 
-    /// AddPartitionsToTxn: to Ongoing with these partitions as well.
+    /// Prepares the AddPartitionsToTxn transition to Ongoing, adding the given partitions.
     pub(crate) fn prepare_add(
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,
@@ -220,7 +223,7 @@ impl Metadata {
         next
     }
 
-    /// EndTxn v0-4: the decision under the same epoch.
+    /// Prepares the decision for EndTxn v0-4, which keeps the epoch.
     pub(crate) fn prepare_end_classic(&self, decision: Decision, now_ms: i64) -> Self {
         Self {
             next_producer_id: NO_PRODUCER_ID,
@@ -229,9 +232,9 @@ impl Metadata {
         }
     }
 
-    /// EndTxn v5, and the coordinator's own abort under TV2: the decision with the next epoch.
-    /// `after` is the owner's producer id and epoch when the transaction is over, as the record
-    /// has them: -1 and -1 unless the epoch is exhausted or the transaction is kept.
+    /// Prepares the decision with an epoch bump, for EndTxn v5 and for coordinator aborts under
+    /// TV2. `after` is the next producer id and epoch to store in the record: (-1, -1) unless the
+    /// epoch is exhausted or the transaction is kept.
     pub(crate) fn prepare_end_bumped(
         &self,
         decision: Decision,
@@ -241,10 +244,10 @@ impl Metadata {
     ) -> Self {
         let empty = self.state != TxnState::Ongoing;
         let mut next = self.next(prepared(decision), now_ms);
-        // KAFKA-20090: an abort at the very last epoch goes through without a bump.
+        // KAFKA-20090: an abort at the maximum epoch succeeds without a bump.
         next.producer_epoch = self.producer_epoch.saturating_add(1);
         (next.next_producer_id, next.next_producer_epoch) = after;
-        // What a repeat is told by once the transaction is over.
+        // These identify a retry after the transaction has completed.
         (next.previous_producer_id, next.last_producer_epoch) = self.client();
         next.client_version = client_version;
         if empty {
@@ -254,7 +257,7 @@ impl Metadata {
         next
     }
 
-    /// The coordinator aborts an open transaction so that its producer is fenced
+    /// Prepares a coordinator abort of an open transaction, which fences its producer
     /// (`docs/protocol.md` §3.4).
     pub(crate) fn prepare_fence(
         &self,
@@ -262,7 +265,7 @@ impl Metadata {
         cluster_version: i16,
         now_ms: i64,
     ) -> Self {
-        // Pending as PrepareEpochFence for the length of this call, then PrepareAbort.
+        // The state is PrepareEpochFence only within this call, and then PrepareAbort.
         TxnState::PrepareEpochFence.assert_may_follow(self.state);
         let fenced = Self { state: TxnState::PrepareEpochFence, ..self.clone() };
         let mut next = if cluster_version >= TV2 {
@@ -282,7 +285,7 @@ impl Metadata {
         next
     }
 
-    /// Every marker is written: to Complete*.
+    /// Prepares the transition to CompleteCommit or CompleteAbort, which follows the markers.
     pub(crate) fn prepare_complete(&self, now_ms: i64) -> Self {
         let state = match self.state {
             TxnState::PrepareCommit => TxnState::CompleteCommit,
@@ -297,7 +300,7 @@ impl Metadata {
                 (true, false) => 0,
                 (false, _) => self.producer_epoch,
             },
-            // Of a kept transaction the id that its owner ended it with.
+            // For a kept transaction, this is the producer id that its owner ended it with.
             previous_producer_id: if self.is_kept() {
                 self.previous_producer_id
             } else {
@@ -316,9 +319,9 @@ impl Metadata {
         }
     }
 
-    /// Panics unless `next` may become the current metadata (Kafka's `completeTransitionTo`,
-    /// `docs/protocol.md` §5.3). `self` may have lost partitions to markers since `next` was
-    /// prepared.
+    /// Panics unless `next` is a valid successor of the current metadata (Kafka's
+    /// `completeTransitionTo`, `docs/protocol.md` §5.3). Written markers may have removed
+    /// partitions from `self` since `next` was prepared.
     pub(crate) fn assert_completes_to(&self, next: &Self) {
         let same_producer = next.producer_id == self.producer_id;
         let bump = i32::from(next.producer_epoch) - i32::from(self.producer_epoch);
@@ -355,11 +358,11 @@ impl Metadata {
             }
             TxnState::Dead | TxnState::PrepareEpochFence => false,
         };
-        assert!(holds, "protocol 5.3: {self:?} cannot be completed to {next:?}");
+        assert!(holds, "protocol 5.3: invalid transition from {self:?} to {next:?}");
     }
 }
 
-/// The state that says this decision.
+/// Returns the prepared state for a decision.
 pub(crate) const fn prepared(decision: Decision) -> TxnState {
     match decision {
         Decision::Commit => TxnState::PrepareCommit,

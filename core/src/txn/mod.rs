@@ -1,18 +1,19 @@
-//! The transaction coordinator: one pure machine for every partition of `__transaction_state`
-//! that this node leads.
+//! The transaction coordinator: one sans-IO state machine for all partitions of
+//! `__transaction_state` that this node leads.
 //!
-//! Calls go in, [`TxnEffect`]s come out; it touches no partition, store or group. Kafka's
-//! `TransactionCoordinator`, `TransactionStateManager` and `TransactionMarkerChannelManager`;
-//! `docs/protocol.md` §3 to §6, §8.6, §8.7, §9.2.
+//! It is driven by method calls and emits [`TxnEffect`]s. It never accesses a partition, the store
+//! or a group directly. See Kafka's `TransactionCoordinator`, `TransactionStateManager` and
+//! `TransactionMarkerChannelManager`, and `docs/protocol.md` §3 to §6, §8.6, §8.7 and §9.2.
 //!
-//! # Rules
+//! # Invariants
 //!
-//! * Memory changes only when its record is persisted ([`TxnCoordinator::appended`]); until then
-//!   the transition is pending, and a failed write clears it (KAFKA-5351, KAFKA-7519).
-//! * A persisted decision never flips. Its markers are tried until every partition answered;
-//!   Complete* is written only then.
-//! * The answer to EndTxn leaves when the decision is persisted, before the markers.
-//! * The eight states and who may follow whom are one table: [`state::LEGAL_PREDECESSORS`].
+//! * In-memory state changes only when its record is persisted ([`TxnCoordinator::appended`]).
+//!   Until then the transition is pending, and a failed write clears it (KAFKA-5351, KAFKA-7519).
+//! * A persisted decision never changes. Its markers are retried until every partition has
+//!   acknowledged them, and only then is CompleteCommit or CompleteAbort written.
+//! * The EndTxn response is sent when the decision is persisted, before the markers are written.
+//! * The legal transitions between the eight states are defined in one table:
+//!   [`state::LEGAL_PREDECESSORS`].
 
 mod add;
 mod append;
@@ -60,10 +61,10 @@ use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
 use crate::types::{Marker, ProducerEpoch, ProducerId, TopicPartition, partition_for};
 
-/// The coordinator's settings, Kafka's names and defaults (`docs/protocol.md` §10).
+/// The coordinator's configuration, with Kafka's names and defaults (`docs/protocol.md` §10).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TxnConfig {
-    /// `transaction.state.log.num.partitions`, until the topic exists; then its own number.
+    /// `transaction.state.log.num.partitions`, or the actual partition count once the topic exists.
     pub partitions: i32,
     /// `transaction.max.timeout.ms`.
     pub max_timeout_ms: i32,
@@ -77,8 +78,8 @@ pub struct TxnConfig {
     pub two_phase_commit: bool,
     /// The cluster's finalized transaction.version, 0 to 2.
     pub transaction_version: i16,
-    /// How large a batch of expiry tombstones may get, in bytes: the smaller of 16384 and
-    /// `max.message.bytes`. A batch holds at least one.
+    /// The maximum size in bytes of a batch of expiration tombstones: the smaller of 16384 and
+    /// `max.message.bytes`. A batch always holds at least one tombstone.
     pub max_tombstone_batch_bytes: usize,
 }
 
@@ -97,20 +98,21 @@ impl Default for TxnConfig {
     }
 }
 
-/// One append to `__transaction_state`, numbered by the coordinator.
+/// The id of an append to `__transaction_state`, assigned by the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppendId(pub u64);
 
-/// One attempt to write one marker, numbered by the coordinator. A repeated attempt has another
-/// token, so that a late answer to the first is told apart.
+/// The id of one attempt to write a marker, assigned by the coordinator. Each retry gets a new
+/// token, so that a late response to an earlier attempt can be ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MarkerToken(pub u64);
 
-/// One question of a partition leader or group coordinator (KIP-890), numbered by the asker.
+/// The id of a verification request from a partition leader or group coordinator (KIP-890),
+/// assigned by the requester.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VerifyId(pub u64);
 
-/// Who waits for an answer.
+/// The recipient of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TxnReplyTo {
     /// A client's request.
@@ -119,51 +121,51 @@ pub enum TxnReplyTo {
     Verify(VerifyId),
 }
 
-/// An answer.
+/// A response from the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TxnReply {
-    /// To InitProducerId: the producer id and epoch, and what was kept.
+    /// The InitProducerId response: the producer id and epoch, and any kept transaction.
     InitProducerId(Result<Initialized, TxnError>),
-    /// To AddPartitionsToTxn and AddOffsetsToTxn: one result for all partitions.
+    /// The AddPartitionsToTxn or AddOffsetsToTxn response: one result for all partitions.
     AddPartitions(Result<(), TxnError>),
-    /// To a verification: one result for each partition asked for.
+    /// The verification response: one result per requested partition.
     Verify(Vec<(TopicPartition, Result<(), TxnError>)>),
-    /// To EndTxn: the producer id and epoch from here on (only EndTxn v5 shows them).
+    /// The EndTxn response: the producer id and epoch to use next, which only EndTxn v5 and later
+    /// return to the client.
     EndTxn(Result<(ProducerId, ProducerEpoch), TxnError>),
 }
 
-/// What the coordinator wants done.
+/// An action that the coordinator requests from the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TxnEffect {
-    /// Write one batch to a partition of `__transaction_state`; the outcome comes back through
+    /// Write one batch to a partition of `__transaction_state`, and pass the result to
     /// [`TxnCoordinator::appended`].
     Append {
-        /// Comes back with the outcome.
+        /// The id to return with the result.
         id: AppendId,
         /// The partition of `__transaction_state`.
         partition: i32,
         /// Keys and values; a missing value is a tombstone.
         records: Vec<(Bytes, Option<Bytes>)>,
     },
-    /// Answer a request.
+    /// Send a response.
     Reply {
-        /// Who waits.
+        /// The recipient.
         to: TxnReplyTo,
-        /// The answer.
+        /// The response.
         reply: TxnReply,
     },
-    /// Have a partition's leader write a marker; the outcome comes back through
+    /// Send a marker to a partition's leader, and pass the result to
     /// [`TxnCoordinator::marker_done`].
     Marker {
-        /// The partition of the transaction.
+        /// The partition to write the marker to.
         to: TopicPartition,
-        /// What to write.
+        /// The marker.
         marker: Marker,
-        /// Comes back with the outcome.
+        /// The token to return with the result.
         token: MarkerToken,
     },
-    /// Reserve a block of producer ids; it comes back through
-    /// [`TxnCoordinator::producer_ids_allocated`] or
+    /// Reserve a block of producer ids, and then call [`TxnCoordinator::producer_ids_allocated`] or
     /// [`TxnCoordinator::producer_ids_not_allocated`].
     AllocateProducerIds,
 }
@@ -172,9 +174,9 @@ pub enum TxnEffect {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TxnCoordinator {
     config: TxnConfig,
-    /// Whether a partition may be another node's without this one having heard of it.
+    /// Whether another node can take over a partition before this node learns of it.
     replaceable: bool,
-    /// Whether its answers leave the node only while nobody can have replaced it.
+    /// Whether responses are sent only while this node holds a valid lease.
     is_leased: bool,
     shards: BTreeMap<i32, Shard>,
     pids: ProducerIds,
@@ -190,7 +192,7 @@ pub struct TxnCoordinator {
 }
 
 impl TxnCoordinator {
-    /// A coordinator that leads nothing yet.
+    /// Creates a coordinator that leads no partitions.
     #[must_use]
     pub fn new(config: TxnConfig) -> Self {
         Self {
@@ -211,48 +213,50 @@ impl TxnCoordinator {
         }
     }
 
-    /// The settings.
+    /// Returns the configuration.
     #[must_use]
     pub const fn config(&self) -> &TxnConfig {
         &self.config
     }
 
-    /// What `__transaction_state` is like: its number of partitions, which the setting only gives a
-    /// new one, and the bytes that one batch of tombstones may have.
+    /// Updates the actual partition count of `__transaction_state`, since the configured count
+    /// applies only at creation, and the size limit for a batch of tombstones.
     pub fn own_topic_changed(&mut self, partitions: i32, tombstone_batch_bytes_max: usize) {
         self.config.partitions = partitions;
         self.config.max_tombstone_batch_bytes = tombstone_batch_bytes_max;
     }
 
-    /// Sets the cluster's finalized transaction.version. Records written from here on have its
-    /// format; what is under way goes on as it began.
+    /// Sets the cluster's finalized transaction.version. New records use its format, and operations
+    /// in progress continue unchanged.
     pub fn set_transaction_version(&mut self, level: i16) {
         self.config.transaction_version = level;
     }
 
-    /// Asks for a first block of producer ids, so that the first client need not be put off.
+    /// Requests a block of producer ids if one is needed, so that the first client does not have to
+    /// retry.
     pub fn prefetch_producer_ids(&mut self) {
         if self.pids.wants_block() {
             self.effects.push_back(TxnEffect::AllocateProducerIds);
         }
     }
 
-    /// A block of `count` producer ids from `first` on is reserved, durably and for this node.
+    /// Adds a block of `count` producer ids starting at `first`, durably reserved for this node.
     pub fn producer_ids_allocated(&mut self, first: ProducerId, count: i64) {
         self.pids.add_block(first, count);
     }
 
-    /// No block could be reserved; the next request that needs an id asks again.
+    /// Reports that reserving a block failed. The next request that needs an id retries the
+    /// reservation.
     pub fn producer_ids_not_allocated(&mut self) {
         self.pids.block_failed();
     }
 
-    /// The next thing to do.
+    /// Returns the next pending effect.
     pub fn poll_effect(&mut self) -> Option<TxnEffect> {
         self.effects.pop_front()
     }
 
-    /// When [`tick`](Self::tick) is wanted, if at all.
+    /// Returns when [`tick`](Self::tick) should next be called, if ever.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let open = self.shards.values().any(Shard::has_deadlines);
@@ -267,20 +271,21 @@ impl TxnCoordinator {
         .min()
     }
 
-    /// Does what is due: marker retries, Complete* retries, the two sweeps.
+    /// Runs the due retries, the timeout sweep and the expiration sweep.
     pub fn tick(&mut self, now: Now) {
         self.fire_timers(now);
         self.sweep_timeouts(now);
         self.sweep_expired(now);
     }
 
-    /// The partition of `__transaction_state` that a transactional id belongs to.
+    /// Returns the partition of `__transaction_state` that a transactional id maps to.
     #[must_use]
     pub fn partition_of(&self, transactional_id: &str) -> i32 {
         partition_for(transactional_id, self.config.partitions)
     }
 
-    /// The rows that begin every table: empty id, loading, not owned.
+    /// Returns the shard for an id after the checks common to all requests: the id is not empty,
+    /// and its partition is led by this node and loaded.
     fn owned(&self, transactional_id: &str) -> Result<(i32, &Shard), TxnError> {
         if transactional_id.is_empty() {
             return Err(TxnError::InvalidRequest);
@@ -293,7 +298,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// As [`owned`](Self::owned), then: id unknown.
+    /// Returns the entry for an id. Fails like [`owned`](Self::owned), or if the id is unknown.
     fn known(&self, transactional_id: &str) -> Result<(i32, &Entry), TxnError> {
         let (partition, shard) = self.owned(transactional_id)?;
         let entry = shard.get(transactional_id).ok_or(TxnError::InvalidProducerIdMapping)?;
@@ -310,9 +315,9 @@ impl TxnCoordinator {
         self.effects.push_back(TxnEffect::Reply { to, reply });
     }
 
-    /// Makes sure the sweeps that something may be due for have a time. One that has a time keeps
-    /// it, though it may have passed: only the sweep itself moves on, so that a stream of requests
-    /// cannot put it off.
+    /// Schedules each sweep that may have work to do. An existing deadline is kept even if it has
+    /// passed, and only the sweep resets it, so that a stream of requests cannot postpone the
+    /// sweep.
     fn arm_sweeps(&mut self, now: Now) {
         if self.abort_sweep_at.is_none() && self.shards.values().any(Shard::has_deadlines) {
             self.abort_sweep_at = Some(now.at.after_ms(self.config.abort_sweep_ms));
@@ -323,5 +328,5 @@ impl TxnCoordinator {
     }
 }
 
-/// A transactional id as the machine's tables hold it.
+/// A transactional id, as stored in the coordinator's tables.
 type TransactionalId = Arc<str>;

@@ -1,4 +1,4 @@
-//! The transactions that are open, for who looks at some of them at a time.
+//! Lists open transactions one partition at a time, for incremental scans.
 
 use alloc::sync::Arc;
 
@@ -7,33 +7,34 @@ use super::shard::Shard;
 use super::{TxnCoordinator, TxnState};
 use crate::types::{ProducerEpoch, ProducerId};
 
-/// A transaction that is not over.
+/// A transaction that has not completed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OpenTransaction {
-    /// Whose.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
     /// The producer id of its records.
     pub producer_id: ProducerId,
-    /// Their epoch.
+    /// The producer epoch of its records.
     pub producer_epoch: ProducerEpoch,
-    /// How far it is.
+    /// The transaction state.
     pub state: TxnState,
-    /// When it began, by the wall clock.
+    /// The wall-clock start time.
     pub start_ms: i64,
-    /// After how many milliseconds it is aborted; `None` when it waits for its owner, however long.
+    /// The timeout in milliseconds, or `None` if it never times out.
     pub timeout_ms: Option<i32>,
-    /// How many partitions it is in; when it is decided, those that have not heard of it.
+    /// The number of partitions. Once the transaction is decided, only those whose marker is
+    /// outstanding.
     pub partitions: usize,
 }
 
 impl TxnCoordinator {
-    /// The partitions of `__transaction_state` that are served here, from one on.
+    /// Iterates over the loaded partitions of `__transaction_state`, starting at `partition`.
     pub(crate) fn served_from(&self, partition: i32) -> impl Iterator<Item = i32> {
         let served = self.shards.range(partition..).filter(|(_, shard)| !shard.loading);
         served.map(|(partition, _)| *partition)
     }
 
-    /// How many transactional ids one of them has, and the open transactions among them.
+    /// Returns the number of transactional ids in a partition, and its open transactions.
     pub(crate) fn open_in(&self, partition: i32) -> (usize, impl Iterator<Item = OpenTransaction>) {
         let shard = self.shards.get(&partition).filter(|shard| !shard.loading);
         let entries = || shard.into_iter().flat_map(Shard::entries);

@@ -1,19 +1,19 @@
-//! Producer ids, handed out from blocks that the metadata log reserved.
+//! Allocates producer ids from blocks reserved in the metadata log.
 //!
-//! Kafka's `RPCProducerIdManager`, `docs/protocol.md` §3.5: a block is persisted before the
-//! first id of it is given, so that no id is given twice; what is left of a block at a restart is
-//! lost. The next block is asked for when 90 % of the current one are used. Without a block the
-//! answer is COORDINATOR_LOAD_IN_PROGRESS, never a made-up id.
+//! See Kafka's `RPCProducerIdManager` and `docs/protocol.md` §3.5. A block is persisted before any
+//! of its ids is used, so no id is assigned twice. The rest of a block is lost on restart. The next
+//! block is requested when 90% of the current one is used. If no block is available, the response
+//! is COORDINATOR_LOAD_IN_PROGRESS.
 
 use super::TxnError;
 use crate::types::ProducerId;
 
-/// A run of ids not given yet: `next..end`.
+/// A range of unassigned ids: `next..end`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Block {
     next: ProducerId,
     end: ProducerId,
-    /// Ids left when the next block is to be asked for.
+    /// The number of remaining ids at which the next block is requested.
     low_water: i64,
 }
 
@@ -23,7 +23,7 @@ impl Block {
     }
 }
 
-/// The ids at hand.
+/// The producer ids available for assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct ProducerIds {
     current: Block,
@@ -32,7 +32,7 @@ pub(crate) struct ProducerIds {
 }
 
 impl ProducerIds {
-    /// The next id, never given before.
+    /// Returns the next unused id.
     pub(crate) fn take(&mut self) -> Result<ProducerId, TxnError> {
         if self.current.left() == 0 {
             self.current = self.following.take().ok_or(TxnError::ProducerIdsNotAvailable)?;
@@ -42,7 +42,8 @@ impl ProducerIds {
         Ok(id)
     }
 
-    /// Whether a block is to be asked for now; says so once until the answer.
+    /// Returns whether a new block should be requested now. Returns `true` only once per
+    /// outstanding request.
     pub(crate) fn wants_block(&mut self) -> bool {
         let wants = !self.asked
             && self.following.is_none()
@@ -51,7 +52,7 @@ impl ProducerIds {
         wants
     }
 
-    /// A block was reserved. One that holds no valid id counts as a failed attempt.
+    /// Adds a reserved block. An invalid block counts as a failed reservation.
     pub(crate) fn add_block(&mut self, first: ProducerId, count: i64) {
         self.asked = false;
         let Some(end) = first.checked_add(count).filter(|_| first >= 0 && count > 0) else {
@@ -65,7 +66,7 @@ impl ProducerIds {
         }
     }
 
-    /// The block was not reserved: the next id that is wanted asks again.
+    /// Records a failed reservation, so that the next allocation requests a block again.
     pub(crate) fn block_failed(&mut self) {
         self.asked = false;
     }
@@ -76,20 +77,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_block_no_id_is_made_up() {
+    fn allocation_fails_without_valid_block() {
         let mut ids = ProducerIds::default();
         assert_eq!(ids.take(), Err(TxnError::ProducerIdsNotAvailable));
         assert!(ids.wants_block());
-        assert!(!ids.wants_block(), "asked once");
+        assert!(!ids.wants_block(), "a request is already outstanding");
         ids.block_failed();
-        assert!(ids.wants_block(), "asked again after a failure");
+        assert!(ids.wants_block(), "the request is retried after a failure");
         ids.add_block(-5, 10);
         ids.add_block(i64::MAX, 10);
         assert_eq!(ids.take(), Err(TxnError::ProducerIdsNotAvailable));
     }
 
     #[test]
-    fn the_next_block_is_asked_for_at_ninety_percent() {
+    fn next_block_is_requested_at_ninety_percent() {
         let mut ids = ProducerIds::default();
         ids.add_block(1000, 1000);
         for id in 1000..1899 {

@@ -1,15 +1,17 @@
-//! The records of `__transaction_state`: Kafka's `TransactionLogKey` and `TransactionLogValue`.
+//! The record format of `__transaction_state`: Kafka's `TransactionLogKey` and
+//! `TransactionLogValue`.
 //!
-//! Persisted: never renumber, never reorder. `docs/protocol.md` §9.2.
+//! This format is persisted, so fields must never be renumbered or reordered. See
+//! `docs/protocol.md` §9.2.
 //!
 //! Key: int16 type 0, then the transactional id (int16 length and bytes).
 //!
 //! Value: int16 version, then producer id, epoch, timeout, status, partitions by topic, last
-//! update, start. Version 1 is flexible: compact lengths, and the tags 0 previous_producer_id,
-//! 1 next_producer_id, 2 client_transaction_version, 3 next_producer_epoch (KIP-939: in Kafka's
+//! update, start. Version 1 is flexible: compact lengths, and the tags 0 previous_producer_id, 1
+//! next_producer_id, 2 client_transaction_version, 3 next_producer_epoch (KIP-939: in Kafka's
 //! schema, never written by 4.4.0). A null value is a tombstone.
 //!
-//! Ours are the tags [`LAST_EPOCH_TAG`] and [`ABORTED_TAG`], which Kafka reads over
+//! Verdict adds the tags [`LAST_EPOCH_TAG`] and [`ABORTED_TAG`], which Kafka ignores
 //! (docs/decisions/0016).
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -23,24 +25,27 @@ use super::TxnState;
 use super::metadata::Metadata;
 use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicName, TopicPartition};
 
-/// The tag of last_producer_epoch (int16), by which a repeated InitProducerId is recognised.
-/// Apache Kafka 4.4.0 does not persist it (KAFKA-20357). Far from where Kafka's tags grow to.
+/// The tag for last_producer_epoch (int16), which identifies a retried InitProducerId. Apache Kafka
+/// 4.4.0 does not persist that field (KAFKA-20357). The number is far above Kafka's tags to avoid
+/// collisions.
 const LAST_EPOCH_TAG: u32 = 1_000;
-/// The tag that says by being there that the coordinator itself aborted the transaction. Empty.
+/// An empty tag whose presence means that the coordinator aborted the transaction.
 const ABORTED_TAG: u32 = 1_001;
 
-/// Why a record of `__transaction_state` was not taken.
+/// An error decoding a record of `__transaction_state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum TxnRecordError {
-    /// A key type or value version of a newer Kafka; such records are skipped.
-    #[error("a record of an unknown version")]
+    /// The key type or value version is from a newer Kafka. Loading skips an unknown key type, but
+    /// fails on an unknown value version.
+    #[error("unknown transaction log record version")]
     UnknownVersion,
-    /// Not a record of this format.
-    #[error("a damaged record")]
+    /// The record is corrupt.
+    #[error("corrupt transaction log record")]
     Damaged,
 }
 
-/// The key of a transactional id. An id longer than the 32767 bytes a request can carry is cut.
+/// Encodes the key for a transactional id. An id longer than 32767 bytes, the limit in requests, is
+/// truncated.
 pub(crate) fn encode_key(transactional_id: &str) -> Bytes {
     let mut out = BytesMut::with_capacity(4 + transactional_id.len());
     out.put_i16(0);
@@ -48,11 +53,10 @@ pub(crate) fn encode_key(transactional_id: &str) -> Bytes {
     out.freeze()
 }
 
-/// The transactional id of a key.
-/// The transactional id of a record of the transaction log, by its key.
+/// Decodes the transactional id from the key of a transaction log record.
 ///
 /// # Errors
-/// When the key is not one of this kind.
+/// Returns an error if the key is corrupt or of an unknown type.
 pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
     let mut cursor = key.clone();
     if cursor.try_get_i16().map_err(|_| TxnRecordError::Damaged)? != 0 {
@@ -63,9 +67,9 @@ pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
     take_text(&mut cursor, length)
 }
 
-/// The value of metadata at a cluster's transaction.version. A kept transaction needs the tags, and so
-/// does the producer id that a client was told to go on with: no other record has it. Such records
-/// are of version 1 also where the level is 0 by now.
+/// Encodes metadata in the format for the cluster's transaction.version. A kept transaction or a
+/// rotated producer id can only be stored in tagged fields, so such records use value version 1
+/// even at transaction.version 0.
 pub(crate) fn encode_value(metadata: &Metadata, transaction_version: i16) -> Bytes {
     let has_next = metadata.next_producer_id != NO_PRODUCER_ID;
     let flexible = transaction_version >= 1 || metadata.is_kept() || has_next;
@@ -151,7 +155,7 @@ fn put_tags(out: &mut BytesMut, metadata: &Metadata) {
     }
 }
 
-/// The metadata of a value. What version 0 has no field for has its default.
+/// Decodes a value. Fields that version 0 lacks get their defaults.
 pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
     let mut cursor = Cursor { bytes: value.clone(), flexible: false };
     match cursor.i16()? {
@@ -165,7 +169,8 @@ pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
     let timeout_ms = cursor.i32()?;
     let status = cursor.bytes.try_get_i8().map_err(|_| TxnRecordError::Damaged)?;
     let state = match TxnState::from_id(status).ok_or(TxnRecordError::Damaged)? {
-        // Pending only: Kafka never writes them, and nothing could go on from them.
+        // These states are only ever pending. Kafka never writes them, and loading could not resume
+        // from them.
         TxnState::Dead | TxnState::PrepareEpochFence => return Err(TxnRecordError::Damaged),
         state => state,
     };
@@ -230,7 +235,7 @@ impl Cursor {
         Err(TxnRecordError::Damaged)
     }
 
-    /// The length of an array; `None` for null.
+    /// Reads an array length. Returns `None` for null.
     fn array_length(&mut self) -> Result<Option<usize>, TxnRecordError> {
         let length =
             if self.flexible { i64::from(self.varint()?) - 1 } else { i64::from(self.i32()?) };
@@ -249,7 +254,7 @@ impl Cursor {
 
     fn partitions(&mut self) -> Result<BTreeSet<TopicPartition>, TxnRecordError> {
         let mut partitions = BTreeSet::new();
-        // A claimed length reserves nothing: each element read takes bytes that are there.
+        // Nothing is preallocated for the untrusted length, and each element consumes input.
         for _ in 0..self.array_length()?.unwrap_or(0) {
             let topic = TopicName::from(self.text()?.as_str());
             for _ in 0..self.array_length()?.ok_or(TxnRecordError::Damaged)? {
@@ -290,7 +295,7 @@ impl Cursor {
                 3 => metadata.next_producer_epoch = field.i16()?,
                 LAST_EPOCH_TAG => metadata.last_producer_epoch = field.i16()?,
                 ABORTED_TAG => metadata.aborted_by_coordinator = true,
-                // From a later Kafka.
+                // Ignore tags from newer Kafka versions.
                 _ => {}
             }
         }
@@ -309,9 +314,10 @@ where
     core::str::from_utf8(&bytes).map(T::from).map_err(|_| TxnRecordError::Damaged)
 }
 
-/// An array's length, or with `flexible` a compact string's as well: the length plus one.
+/// Writes an array length. With `flexible`, writes the compact form (length plus one), which
+/// strings also use.
 fn put_length(out: &mut BytesMut, length: usize, flexible: bool) {
-    // Both limits are far above what the bounded requests that fill these sets can carry.
+    // Request size limits keep the actual lengths far below this limit.
     let length = u32::try_from(length).unwrap_or(u32::MAX - 1);
     if !flexible {
         out.put_u32(length);

@@ -1,4 +1,5 @@
-//! Golden bytes, as Apache Kafka 4.4.0 wrote them, and hostile ones.
+//! Tests the record format against bytes written by Apache Kafka 4.4.0, and against malformed
+//! input.
 
 use alloc::vec::Vec;
 
@@ -26,14 +27,14 @@ fn metadata(state: TxnState, producer_id: i64, epoch: i16) -> Metadata {
 }
 
 #[test]
-fn a_key_is_what_kafka_writes() {
+fn key_matches_kafka_bytes() {
     let key = bytes("0000 000a 782d35656131303263 34");
     assert_eq!(encode_key("x-5ea102c4"), key);
     assert_eq!(decode_key(&key).as_deref(), Ok("x-5ea102c4"));
 }
 
 #[test]
-fn values_of_version_1_are_what_kafka_writes() {
+fn version_1_values_match_kafka_bytes() {
     let topic = |name: &str, partitions: &[i32]| {
         partitions.iter().map(|p| TopicPartition::new(name, *p)).collect::<Vec<_>>()
     };
@@ -81,7 +82,7 @@ fn values_of_version_1_are_what_kafka_writes() {
 }
 
 #[test]
-fn a_value_that_switches_the_producer_id_carries_the_next_one() {
+fn value_stores_next_producer_id_on_rotation() {
     let mut prepare = metadata(TxnState::PrepareAbort, 6, i16::MAX);
     prepare.client_version = 2;
     prepare.next_producer_id = 1000;
@@ -92,7 +93,7 @@ fn a_value_that_switches_the_producer_id_carries_the_next_one() {
 }
 
 #[test]
-fn a_producer_id_to_go_on_with_is_written_at_every_level() {
+fn next_producer_id_is_written_at_every_transaction_version() {
     let mut decided = metadata(TxnState::PrepareAbort, 6, i16::MAX);
     decided.next_producer_id = 7;
     for level in 0..=2 {
@@ -102,7 +103,7 @@ fn a_producer_id_to_go_on_with_is_written_at_every_level() {
 }
 
 #[test]
-fn a_kept_transaction_has_its_owner_in_kafkas_own_tags_at_every_level() {
+fn kept_transaction_owner_uses_kafka_tags_at_every_transaction_version() {
     let mut kept = metadata(TxnState::Ongoing, 6, 100);
     kept.client_version = 2;
     (kept.next_producer_id, kept.next_producer_epoch) = (6, 101);
@@ -115,7 +116,7 @@ fn a_kept_transaction_has_its_owner_in_kafkas_own_tags_at_every_level() {
 }
 
 #[test]
-fn what_apache_kafka_forgets_is_in_tags_of_our_own() {
+fn last_epoch_and_coordinator_abort_use_verdict_tags() {
     let mut aborted = metadata(TxnState::CompleteAbort, 6, 1);
     aborted.last_producer_epoch = 0;
     aborted.aborted_by_coordinator = true;
@@ -126,7 +127,7 @@ fn what_apache_kafka_forgets_is_in_tags_of_our_own() {
 }
 
 #[test]
-fn values_of_version_0_have_no_tags() {
+fn version_0_values_have_no_tags() {
     let mut ongoing = metadata(TxnState::Ongoing, 1, 0);
     ongoing.partitions.insert(TopicPartition::new("t", 7));
     let hex = "0000 0000000000000001 0000 0000ea60 01 00000001 0001 74 00000001 00000007
@@ -140,7 +141,7 @@ fn values_of_version_0_have_no_tags() {
 }
 
 #[test]
-fn unknown_versions_are_told_apart_from_damage() {
+fn unknown_version_is_distinguished_from_corruption() {
     let value = encode_value(&metadata(TxnState::Empty, 1, 0), 2);
     assert_eq!(decode_value(&bytes("0002 00")), Err(TxnRecordError::UnknownVersion));
     assert_eq!(decode_key(&bytes("0001 0000")), Err(TxnRecordError::UnknownVersion));
@@ -154,7 +155,7 @@ fn unknown_versions_are_told_apart_from_damage() {
 }
 
 #[test]
-fn a_later_kafkas_tags_are_read_over() {
+fn unknown_tags_are_ignored() {
     let hex = "0001 0000000000000001 0000 0000ea60 00 00 0000000000000000 ffffffffffffffff
                02 0302 0005 0901 ff";
     let mut wanted = metadata(TxnState::Empty, 1, 0);
@@ -164,7 +165,7 @@ fn a_later_kafkas_tags_are_read_over() {
 
 proptest! {
     #[test]
-    fn whatever_bytes_come_nothing_panics(value in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic(value in proptest::collection::vec(any::<u8>(), 0..200)) {
         let _ = decode_value(&Bytes::from(value.clone()));
         let _ = decode_key(&Bytes::from(value));
     }

@@ -1,7 +1,7 @@
-//! What one partition of `__transaction_state` holds in memory, with the indexes of its sweeps.
+//! The in-memory state of one `__transaction_state` partition, with indexes for the sweeps.
 //!
-//! The metadata of an id is only ever changed through [`Shard::put`], which keeps the indexes
-//! right, so that a sweep costs what is due and not what exists.
+//! All indexed metadata fields change through [`Shard::put`], which keeps the indexes up to date.
+//! The cost of a sweep therefore depends on the number of due ids, not on the total.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -13,25 +13,25 @@ use super::metadata::Metadata;
 use crate::time::{Now, Timestamp};
 use crate::types::{TopicName, TopicPartition};
 
-/// A transition that was begun and is not persisted yet.
+/// A transition that has started but is not yet persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Pending {
-    /// The record of `target` is on its way to the log.
+    /// The append of `target` is in flight.
     Appending { target: Metadata, append: AppendId },
-    /// The decision is persisted and markers are owed; then `complete` is written.
+    /// The decision is persisted and markers are outstanding. `complete` is written after them.
     Markers { complete: Metadata, owed: BTreeMap<TopicPartition, MarkerToken> },
-    /// The tombstone is on its way to the log (Kafka: pending Dead).
+    /// The append of the tombstone is in flight (pending state Dead in Kafka).
     Expiring { append: AppendId },
 }
 
-/// One transactional id.
+/// The state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub(crate) metadata: Metadata,
     pub(crate) pending: Option<Pending>,
-    /// When it is due to be aborted, in ms of the monotonic clock.
+    /// The transaction's deadline, in ms of the monotonic clock.
     due_ms: Option<u64>,
-    /// Partitions that were deleted while the pending record that has them was on its way.
+    /// Partitions whose topic was recreated while a record containing them was in flight.
     gone: Vec<TopicPartition>,
 }
 
@@ -40,21 +40,22 @@ pub(crate) struct Entry {
 pub(crate) struct Shard {
     /// The leader epoch of the partition; every marker carries it.
     pub(crate) coordinator_epoch: i32,
-    /// Which load of this node it is; told apart even if the leader epoch is the same.
+    /// A counter that distinguishes loads on this node, even with the same leader epoch.
     pub(crate) generation: u64,
     pub(crate) loading: bool,
-    /// When it began to load.
+    /// The time at which loading started.
     pub(super) since: Now,
-    /// Topics that were created while it is loading.
+    /// Topics that were created during loading.
     pub(super) recreated: BTreeSet<TopicName>,
     entries: BTreeMap<Arc<str>, Entry>,
-    /// Open transactions by the time they are due at, in ms of the monotonic clock: the wall clock
-    /// may jump while they are open.
+    /// Open transactions ordered by deadline. Deadlines are in ms of the monotonic clock, because
+    /// the wall clock may jump.
     deadlines: BTreeSet<(u64, Arc<str>)>,
-    /// Ids that may expire, by their last update.
+    /// Ids that may expire, ordered by last update.
     idle: BTreeSet<(i64, Arc<str>)>,
-    /// Ids that may have partitions in a transaction or in a pending one: all that have, and some
-    /// that had. Looking for a topic's transactions costs what was busy since the last look.
+    /// A superset of the ids with partitions in a current or pending transaction. It is pruned on
+    /// each search, so finding a topic's transactions scans only ids that were active since the
+    /// last search.
     busy: BTreeSet<Arc<str>>,
 }
 
@@ -77,7 +78,7 @@ impl Shard {
         self.entries.get(id)
     }
 
-    /// Ids that may have partitions in a transaction or in a pending one.
+    /// Iterates over the ids that may have partitions in a current or pending transaction.
     pub(crate) fn busy(&mut self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
         let entries = &self.entries;
         self.busy.retain(|id| {
@@ -92,16 +93,16 @@ impl Shard {
         self.entries.iter()
     }
 
-    /// How many ids there are.
+    /// Returns the number of ids.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Replaces an id's metadata, creating the id when it is new. A pending transition stays.
+    /// Inserts or replaces an id's metadata. Any pending transition is kept.
     pub(crate) fn put(&mut self, now: Now, id: &Arc<str>, metadata: Metadata) {
         let before = self.entries.get(id);
         let same = before.filter(|before| before.metadata.start_ms == metadata.start_ms);
-        // Only what another life began has an age by the wall clock.
+        // Only transactions loaded from the log are aged by the wall clock.
         let left_ms = metadata.left_ms(if self.loading { now.wall_ms } else { metadata.start_ms });
         let before_ms = same.and_then(|before| before.due_ms);
         let due_ms = left_ms.map(|left_ms| before_ms.unwrap_or(now.at.as_ms() + left_ms));
@@ -140,7 +141,7 @@ impl Shard {
         }
     }
 
-    /// Where an id's pending transition is kept; `None` for an unknown id.
+    /// Returns the slot for an id's pending transition, or `None` for an unknown id.
     pub(crate) fn pending_mut(&mut self, id: &str) -> Option<&mut Option<Pending>> {
         if !self.busy.contains(id)
             && let Some((id, _)) = self.entries.get_key_value(id)
@@ -150,8 +151,8 @@ impl Shard {
         self.entries.get_mut(id).map(|entry| &mut entry.pending)
     }
 
-    /// A partition's marker is written: it is not owed any more. Returns whether none is. Neither
-    /// index depends on the partitions, so this does not go through [`put`](Self::put).
+    /// Records that a partition's marker was written, and returns whether it was the last one. The
+    /// sweep indexes do not depend on the partitions, so this bypasses [`put`](Self::put).
     pub(crate) fn marker_written(&mut self, id: &str, partition: &TopicPartition) -> bool {
         let Some(entry) = self.entries.get_mut(id) else { return false };
         let Some(Pending::Markers { owed, .. }) = &mut entry.pending else { return false };
@@ -160,20 +161,21 @@ impl Shard {
         owed.is_empty()
     }
 
-    /// Takes partitions out of an id's transaction; neither index depends on them.
+    /// Removes partitions from an id's transaction. The sweep indexes do not depend on them.
     pub(crate) fn forget(&mut self, id: &str, partitions: &[TopicPartition]) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.metadata.partitions.retain(|to| !partitions.contains(to));
     }
 
-    /// As [`forget`](Self::forget), when the pending transition has ended.
+    /// Like [`forget`](Self::forget), but deferred until the pending transition ends.
     pub(crate) fn forget_later(&mut self, id: &str, partitions: Vec<TopicPartition>) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.gone.extend(partitions);
         }
     }
 
-    /// Does what [`forget_later`](Self::forget_later) put off; whether there was anything.
+    /// Applies the removals deferred by [`forget_later`](Self::forget_later). Returns whether any
+    /// partition was removed.
     pub(crate) fn forget_left(&mut self, id: &str) -> bool {
         let Some(entry) = self.entries.get_mut(id) else { return false };
         let gone = core::mem::take(&mut entry.gone);
@@ -182,12 +184,12 @@ impl Shard {
         entry.metadata.partitions.len() < before
     }
 
-    /// Open transactions that are overdue, the oldest first.
+    /// Iterates over the timed-out transactions, earliest deadline first.
     pub(crate) fn overdue(&self, at: Timestamp) -> impl Iterator<Item = &Arc<str>> {
         self.deadlines.iter().take_while(move |(due, _)| *due < at.as_ms()).map(|(_, id)| id)
     }
 
-    /// Ids whose last update is not after `bound_ms`, the oldest first.
+    /// Iterates over the idle ids last updated at or before `bound_ms`, oldest first.
     pub(crate) fn idle_since(&self, bound_ms: i64) -> impl Iterator<Item = &Arc<str>> {
         self.idle.iter().take_while(move |(at, _)| *at <= bound_ms).map(|(_, id)| id)
     }
@@ -207,7 +209,7 @@ mod tests {
     use crate::txn::TxnState;
 
     #[test]
-    fn looking_for_the_transactions_of_a_topic_costs_what_is_busy_and_not_what_exists() {
+    fn topic_search_scans_only_active_ids() {
         let mut shard = Shard::new(Now::default(), 1, 1);
         for index in 0..1_000 {
             let id: Arc<str> = Arc::from(alloc::format!("idle-{index}"));
@@ -220,7 +222,7 @@ mod tests {
         metadata.partitions.insert(TopicPartition::new("t", 0));
         shard.put(Now::default(), &busy, metadata);
         assert!(shard.busy().map(|(id, _)| id).eq([&busy]));
-        assert_eq!(shard.busy.len(), 1, "the idle ones are not looked at again");
+        assert_eq!(shard.busy.len(), 1, "idle ids are pruned from the index");
         shard.forget("busy", &[TopicPartition::new("t", 0)]);
         assert_eq!(shard.busy().count(), 0);
     }

@@ -1,17 +1,17 @@
-//! The eight transaction states and the one table of who may follow whom.
+//! The eight transaction states and the table of legal transitions.
 //!
-//! Kafka's `TransactionState`, `docs/protocol.md` §5.1. Nothing else in this crate decides whether
-//! a transition is legal: [`TxnState::assert_may_follow`] is called by every `prepare_*` of
-//! [`Metadata`](super::metadata::Metadata), and a transition that is not in the table is a broken
-//! invariant, because every request row checks the state first.
+//! See Kafka's `TransactionState` and `docs/protocol.md` §5.1. This is the only place that decides
+//! whether a transition is legal: every `prepare_*` method of
+//! [`Metadata`](super::metadata::Metadata) calls [`TxnState::assert_may_follow`]. An illegal
+//! transition is a broken invariant, because every request handler checks the state first.
 
 use TxnState::{
     CompleteAbort, CompleteCommit, Dead, Empty, Ongoing, PrepareAbort, PrepareCommit,
     PrepareEpochFence,
 };
 
-/// A transactional id's state. The discriminant is persisted in `__transaction_state`: never
-/// renumber.
+/// The state of a transactional id. The discriminants are persisted in `__transaction_state` and
+/// must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum TxnState {
@@ -33,7 +33,7 @@ pub enum TxnState {
     PrepareEpochFence = 7,
 }
 
-/// For each state, in the order of their ids, the states it may be entered from.
+/// The legal previous states of each state, indexed by state id.
 pub const LEGAL_PREDECESSORS: [(TxnState, &[TxnState]); 8] = [
     (Empty, &[Empty, CompleteCommit, CompleteAbort]),
     (Ongoing, &[Ongoing, Empty, CompleteCommit, CompleteAbort]),
@@ -58,19 +58,19 @@ impl TxnState {
         PrepareEpochFence,
     ];
 
-    /// The id on disk.
+    /// Returns the persisted id of the state.
     #[must_use]
     pub const fn id(self) -> u8 {
         self as u8
     }
 
-    /// The state of an id on disk; `None` for one that Kafka never writes.
+    /// Returns the state with the given persisted id, or `None` if the id is unknown.
     #[must_use]
     pub fn from_id(id: i8) -> Option<Self> {
         usize::try_from(id).ok().and_then(|index| Self::ALL.get(index)).copied()
     }
 
-    /// The name in DescribeTransactions and ListTransactions.
+    /// Returns the name used in DescribeTransactions and ListTransactions.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -85,25 +85,25 @@ impl TxnState {
         }
     }
 
-    /// The state of an exact name, as state filters carry it.
+    /// Returns the state with exactly this name, as used in state filters.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.name() == name)
     }
 
-    /// The states this one may be entered from.
+    /// Returns the legal previous states.
     #[must_use]
     pub const fn legal_predecessors(self) -> &'static [Self] {
         LEGAL_PREDECESSORS[self as usize].1
     }
 
-    /// Whether an id in this state may expire (`docs/protocol.md` §5.7).
+    /// Returns whether an id in this state may expire (`docs/protocol.md` §5.7).
     #[must_use]
     pub const fn expires(self) -> bool {
         matches!(self, Empty | CompleteCommit | CompleteAbort)
     }
 
-    /// Whether the outcome is decided and markers are still owed.
+    /// Returns whether the outcome is decided but the transaction is not yet complete.
     #[must_use]
     pub const fn is_prepared(self) -> bool {
         matches!(self, PrepareCommit | PrepareAbort)
@@ -113,7 +113,7 @@ impl TxnState {
     pub(crate) fn assert_may_follow(self, source: Self) {
         assert!(
             self.legal_predecessors().contains(&source),
-            "protocol 5.1: {} may not be entered from {}",
+            "protocol 5.1: illegal transition to {} from {}",
             self.name(),
             source.name()
         );
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_in_the_order_of_the_ids() {
+    fn transition_table_is_ordered_by_state_id() {
         for (index, (state, _)) in LEGAL_PREDECESSORS.iter().enumerate() {
             assert_eq!(usize::from(state.id()), index);
             assert_eq!(TxnState::ALL[index], *state);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_and_names_go_there_and_back() {
+    fn state_ids_and_names_round_trip() {
         for state in TxnState::ALL {
             assert_eq!(TxnState::from_id(state.id().cast_signed()), Some(state));
             assert_eq!(TxnState::from_name(state.name()), Some(state));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn every_pair_of_states_is_decided_by_the_table() {
+    fn transition_table_matches_expected_matrix() {
         // Rows: the state entered; columns: from Empty, Ongoing, PrepareCommit, PrepareAbort,
         // CompleteCommit, CompleteAbort, Dead, PrepareEpochFence.
         let wanted = [
@@ -171,8 +171,10 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "protocol 5.1: CompleteAbort may not be entered from PrepareCommit")]
-    fn a_decision_cannot_flip() {
+    #[should_panic(
+        expected = "protocol 5.1: illegal transition to CompleteAbort from PrepareCommit"
+    )]
+    fn prepare_commit_cannot_complete_as_abort() {
         CompleteAbort.assert_may_follow(PrepareCommit);
     }
 }

@@ -1,4 +1,4 @@
-//! Which transactional ids a log of `__transaction_state` holds, for people.
+//! A human-readable summary of the transactional ids in a `__transaction_state` log.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -9,14 +9,14 @@ use bytes::Bytes;
 use super::records::{decode_key, decode_value};
 use super::state::TxnState;
 
-/// Transactional ids, and whether each has a transaction that has not ended.
+/// The transactional ids of a log, and whether each has an open transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnSummary {
     ids: BTreeMap<Arc<str>, bool>,
 }
 
 impl TxnSummary {
-    /// Takes the next record; one that cannot be read counts for nothing.
+    /// Applies the next record. Unreadable records are ignored.
     pub fn replay(&mut self, key: &Bytes, value: Option<&Bytes>) {
         let Ok(id) = decode_key(key) else { return };
         match value.map(decode_value) {

@@ -1,4 +1,4 @@
-//! The sweep that aborts transactions which were open too long (`docs/protocol.md` §5.6).
+//! The periodic sweep that aborts timed-out transactions (`docs/protocol.md` §5.6).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use super::{TransactionalId, TxnCoordinator};
 use crate::time::Now;
 
 impl TxnCoordinator {
-    /// Aborts what is overdue, if a sweep is due.
+    /// Aborts timed-out transactions, if a sweep is due.
     pub(super) fn sweep_timeouts(&mut self, now: Now) {
         if self.abort_sweep_at.is_none_or(|at| at > now.at) {
             return;
@@ -28,7 +28,8 @@ impl TxnCoordinator {
                 .and_then(|shard| shard.get(&id))
                 .is_some_and(|entry| entry.pending.is_none());
             if idle {
-                // Without a producer id to go on with, the next sweep tries again.
+                // This fails if a new producer id is needed and none is available. The next sweep
+                // retries.
                 let _ = self.fence(now, partition, &id, EndFor::Sweep);
             }
         }

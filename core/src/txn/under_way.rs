@@ -1,5 +1,4 @@
-//! What the coordinator has under way: appends whose outcome it awaits, markers that it owes, and
-//! what is to be tried again.
+//! The coordinator's in-flight work: appends, outstanding markers and retry timers.
 
 use alloc::vec::Vec;
 
@@ -7,16 +6,17 @@ use super::{AppendId, MarkerToken, TransactionalId, TxnReply, TxnReplyTo};
 use crate::io::RequestId;
 use crate::types::TopicPartition;
 
-/// An append whose outcome is not known yet.
+/// An append whose result is not known yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct InFlight {
     pub(crate) partition: i32,
-    /// The load it belongs to: a load or resignation since then makes its outcome stale.
+    /// The shard's generation when the append started. A later load or resignation makes the result
+    /// stale.
     pub(crate) generation: u64,
     pub(crate) what: Appending,
 }
 
-/// What an append writes, and what follows.
+/// The purpose of an append, which determines how its result is handled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Appending {
     Transition {
@@ -24,39 +24,40 @@ pub(crate) enum Appending {
         then: Then,
     },
     Tombstones(Vec<TransactionalId>),
-    /// What is in force already, without partitions that are gone.
+    /// A rewrite of the current metadata without the partitions of a deleted topic.
     Again(TransactionalId),
-    /// What is in force already, so that an answer from memory is known to be one.
+    /// A rewrite of the current metadata, to confirm that a response based on it is not stale.
     Confirm {
         to: TxnReplyTo,
         reply: TxnReply,
     },
 }
 
-/// What follows a persisted transition, or its failure.
+/// The action to take when the append of a transition succeeds or fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Then {
     AnswerInit(RequestId),
     AnswerAdd(TxnReplyTo),
     SendMarkers(EndFor),
-    /// Complete* ends here; the number of failed attempts sets the back-off.
+    /// The transition completes the transaction. The number of failed attempts determines the
+    /// backoff.
     Done {
         attempts: u32,
     },
 }
 
-/// For whom a transaction is ended.
+/// The initiator of a commit or abort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum EndFor {
     /// A producer's EndTxn.
     Client(RequestId),
-    /// An InitProducerId that found the transaction open; its client is to try again.
+    /// An InitProducerId that found an open transaction. The client must retry.
     Fence(RequestId),
-    /// The timeout sweep; nobody waits.
+    /// The timeout sweep. No response is sent.
     Sweep,
 }
 
-/// A marker that is owed.
+/// An outstanding marker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct MarkerTask {
     pub(crate) partition: i32,
@@ -65,13 +66,13 @@ pub(crate) struct MarkerTask {
     pub(crate) attempts: u32,
 }
 
-/// What a point of time is kept for.
+/// A scheduled retry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Timer {
-    /// When to send a marker again.
+    /// Resend a marker.
     Marker(MarkerToken),
-    /// When to write Complete* again.
+    /// Retry writing CompleteCommit or CompleteAbort.
     Complete { partition: i32, id: TransactionalId, failed: AppendId, attempts: u32 },
-    /// When to write again what is in force.
+    /// Retry rewriting the current metadata.
     Again { partition: i32, id: TransactionalId },
 }

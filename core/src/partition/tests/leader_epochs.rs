@@ -1,9 +1,9 @@
-//! Which leader took a record.
+//! Tests looking up the leader epoch of an offset.
 
 use super::*;
 
 #[test]
-fn the_leader_epoch_of_an_offset_is_that_of_the_leader_who_took_its_record() {
+fn offset_maps_to_leader_epoch_of_its_append() {
     let mut log = Log::new();
     log.plain(2);
     log.persist();
@@ -12,5 +12,9 @@ fn the_leader_epoch_of_an_offset_is_that_of_the_leader_who_took_its_record() {
     log.persist();
     assert_eq!([0, 1, 2].map(|offset| log.partition.epoch_of(offset)), [0, 0, 3]);
     log.partition.delete_records_to(2);
-    assert_eq!([1, 2].map(|offset| log.partition.epoch_of(offset)), [-1, 3], "0 is forgotten");
+    assert_eq!(
+        [1, 2].map(|offset| log.partition.epoch_of(offset)),
+        [-1, 3],
+        "epoch 0 was truncated"
+    );
 }

@@ -1,4 +1,4 @@
-//! The partition against the spec, the public reports, and a model that keeps everything.
+//! Tests the partition against the specification, public bug reports and a reference model.
 
 mod leader_epochs;
 mod model;
@@ -14,14 +14,14 @@ use super::*;
 use crate::batch::{BatchBuilder, CheckedBatch, StoredBatch, parse_marker};
 use crate::types::{Decision, Marker, PartitionId, ProducerEpoch, ProducerId};
 
-/// A partition and the batches that it placed.
+/// A partition and the batches appended to it.
 #[derive(Clone, Debug)]
 struct Log {
     partition: Partition,
     batches: Vec<StoredBatch>,
 }
 
-/// A data batch to send.
+/// The parameters of a data batch to send.
 #[derive(Clone, Copy, Debug)]
 struct Data {
     pid: ProducerId,
@@ -69,7 +69,7 @@ impl Log {
         Self { partition, batches: Vec::new() }
     }
 
-    /// A log whose transactions need no verification.
+    /// Creates a log with transaction verification disabled.
     fn new() -> Self {
         Self::with(LogConfig { verification_enabled: false, ..LogConfig::default() })
     }
@@ -84,7 +84,7 @@ impl Log {
         Ok(done)
     }
 
-    /// The base offset of a client's batch, new or repeated.
+    /// Sends a client batch and returns its base offset, whether it is new or a duplicate.
     fn send(&mut self, data: Data) -> Result<Offset, AppendError> {
         self.append(data, None).map(|done| match done {
             Appended::New(new) => new.base_offset,
@@ -93,7 +93,7 @@ impl Log {
     }
 
     fn plain(&mut self, count: i32) -> Offset {
-        self.send(data(-1, -1, -1, count)).expect("a plain batch is always taken")
+        self.send(data(-1, -1, -1, count)).expect("a batch without a producer is always accepted")
     }
 
     fn mark(&mut self, marker: &Marker) -> Result<Offset, AppendError> {
@@ -110,13 +110,13 @@ impl Log {
         self.partition.last_stable_offset()
     }
 
-    /// (producer, first offset) of the aborted list.
+    /// Returns the producer id and first offset of each aborted transaction.
     fn aborted(&self, from: Offset) -> Vec<(ProducerId, Offset)> {
         let list = self.partition.aborted_in(from, self.lso());
         list.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect()
     }
 
-    /// The partition as a restart finds it.
+    /// Returns the partition as recovered after a restart.
     fn restarted(&self, snapshot: Option<(Offset, Bytes)>) -> Partition {
         let high_watermark = self.partition.high_watermark();
         let from = snapshot.as_ref().map_or(0, |snapshot| snapshot.0);

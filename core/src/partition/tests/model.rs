@@ -1,4 +1,4 @@
-//! Deduplication against a model that keeps every batch ever taken and looks through all of them.
+//! Tests deduplication against a model that stores and searches every accepted batch.
 
 use proptest::prelude::*;
 
@@ -10,7 +10,8 @@ struct Kept {
     base_offset: Offset,
 }
 
-/// What the rules of `docs/protocol.md` §2.2 and §2.3 say in words; `None` is a refusal.
+/// Returns the base offset required by `docs/protocol.md` §2.2 and §2.3, or `None` if the batch
+/// must be rejected.
 fn expected(kept: &[Kept], log_end: Offset, sent: Data) -> Option<Offset> {
     let mine: Vec<&Kept> = kept.iter().filter(|kept| kept.data.pid == sent.pid).collect();
     let Some(newest) = mine.last() else {
@@ -49,7 +50,7 @@ fn any_send() -> impl Strategy<Value = Send> {
 
 proptest! {
     #[test]
-    fn the_window_answers_as_if_everything_were_kept(
+    fn deduplication_matches_reference_model(
         sends in prop::collection::vec(any_send(), 1..80),
     ) {
         let mut log = Log::new();

@@ -1,4 +1,4 @@
-//! Snapshots: Kafka's bytes, five batches, and nothing that panics.
+//! Tests snapshots and recovery: Kafka compatibility, the five retained batches, and corrupt input.
 
 use std::format;
 use std::string::String;
@@ -12,7 +12,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The bytes of a snapshot between CRC and end, its CRC having been checked.
+/// Checks a snapshot's version and CRC, and returns the bytes after the CRC as hex.
 fn body(bytes: &[u8]) -> String {
     assert_eq!(bytes[2..6], crc32c::crc32c(&bytes[6..]).to_be_bytes());
     assert_eq!(bytes[..2], [0, 1]);
@@ -20,7 +20,7 @@ fn body(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_producer_with_one_batch_has_kafkas_bytes() {
+fn single_batch_snapshot_matches_kafka_bytes() {
     let mut log = Log::new();
     log.send(txn(7, 2, 0, 3)).expect("new");
     log.persist();
@@ -37,7 +37,7 @@ fn a_producer_with_one_batch_has_kafkas_bytes() {
 }
 
 #[test]
-fn older_batches_follow_behind_kafkas_entries() {
+fn older_batches_are_stored_after_kafka_entries() {
     let mut log = Log::new();
     log.send(data(7, 2, 0, 3)).expect("new");
     log.send(data(7, 2, 3, 1)).expect("next");
@@ -67,12 +67,12 @@ fn older_batches_follow_behind_kafkas_entries() {
 }
 
 #[test]
-fn a_log_without_producers_has_an_empty_snapshot() {
+fn log_without_producers_has_empty_snapshot() {
     assert_eq!(body(&Log::new().partition.snapshot()), "00000000");
 }
 
 #[test]
-fn p28_a_damaged_snapshot_is_refused_and_the_log_is_read_in_its_place() {
+fn p28_corrupt_snapshot_is_rejected_and_log_is_replayed() {
     let mut log = Log::new();
     for n in 0..6 {
         log.send(txn(7, 0, n, 1)).expect("in order");
@@ -90,10 +90,10 @@ fn p28_a_damaged_snapshot_is_refused_and_the_log_is_read_in_its_place() {
         (newer.into(), SnapshotError::Version(2)),
     ] {
         assert_eq!(snapshot::decode(&bytes), Err(error));
-        // The tail of the store begins at the log's start then.
+        // In that case the store passes a tail that begins at the log start offset.
         let mut from_log = log.restarted(None);
         assert_eq!(from_log.snapshot(), good);
-        assert_eq!(from_log.last_stable_offset(), 0, "its transaction is open");
+        assert_eq!(from_log.last_stable_offset(), 0, "the transaction is still open");
         from_log.expire_producers(i64::MAX);
         assert_eq!(from_log.producers().count(), 1);
     }
@@ -108,19 +108,23 @@ fn expired_producers_are_not_loaded() {
     let snapshot = Some((2, log.partition.snapshot()));
     let config = LogConfig { producer_id_expiration_ms: 0, ..LogConfig::default() };
     log.partition.set_config(config);
-    // At NOW_MS the first is exactly as old as the limit, the second younger.
+    // At NOW_MS the first producer is exactly at the expiration limit, and the second is newer.
     let left: Vec<_> =
         log.restarted(snapshot).producers().map(|producer| producer.producer_id).collect();
     assert_eq!(left, [8]);
 }
 
 #[test]
-fn a_rebuilt_aborted_transaction_is_handed_to_the_store_once() {
+fn rebuilt_aborted_transaction_is_drained_once() {
     let mut log = Log::new();
     log.send(txn(7, 0, 0, 1)).expect("new");
-    log.mark(&marker(7, 0, Decision::Abort, 0)).expect("taken");
+    log.mark(&marker(7, 0, Decision::Abort, 0)).expect("accepted");
     log.persist();
-    assert_eq!(log.restarted(None).drain_new_aborted(), [], "the file has it");
+    assert_eq!(
+        log.restarted(None).drain_new_aborted(),
+        [],
+        "the entry is already in the index file"
+    );
     let mut lost = log.clone();
     lost.partition.aborted = AbortedIndex::default();
     let mut again = lost.restarted(None);
@@ -129,7 +133,7 @@ fn a_rebuilt_aborted_transaction_is_handed_to_the_store_once() {
 }
 
 #[test]
-fn a_restart_begins_a_new_leader_epoch_at_the_logs_end() {
+fn restart_starts_new_leader_epoch_at_log_end() {
     let mut log = Log::new();
     log.plain(3);
     log.persist();
@@ -140,7 +144,7 @@ fn a_restart_begins_a_new_leader_epoch_at_the_logs_end() {
 
 proptest! {
     #[test]
-    fn a_snapshot_gives_back_every_entry(
+    fn snapshot_round_trips_every_entry(
         batches in prop::collection::vec((0..4_i64, 1..4_i32, any::<bool>()), 0..40),
     ) {
         let mut log = Log::new();
@@ -150,7 +154,7 @@ proptest! {
             let _ = log.send(Data { transactional, ..data(pid, 0, sequence, count) });
         }
         log.persist();
-        let decoded = snapshot::decode(&log.partition.snapshot()).expect("our own");
+        let decoded = snapshot::decode(&log.partition.snapshot()).expect("snapshot decodes");
         let live: Vec<_> = log.partition.producers.clone().into_iter().collect();
         prop_assert_eq!(decoded, live);
     }

@@ -1,4 +1,5 @@
-//! The public reports that a partition alone can get right or wrong, by number.
+//! Regression tests for the public bug reports that involve only a partition. The `pNN` prefixes
+//! are the report numbers in `docs/manual/reports.md`.
 
 use super::*;
 use crate::error::ErrorCode;
@@ -8,7 +9,7 @@ const Q: ProducerId = 2;
 const R: ProducerId = 3;
 
 #[test]
-fn p01_a_retry_inside_the_window_gets_its_old_offset_and_one_outside_does_not() {
+fn p01_only_retry_of_retained_batch_gets_original_offset() {
     let mut log = Log::new();
     for n in 0..6 {
         assert_eq!(log.send(data(P, 0, 3 * n, 3)), Ok(i64::from(3 * n)));
@@ -25,7 +26,7 @@ fn p01_a_retry_inside_the_window_gets_its_old_offset_and_one_outside_does_not() 
 }
 
 #[test]
-fn p02_the_window_survives_a_restart() {
+fn p02_retained_batches_survive_restart() {
     let mut log = Log::new();
     for n in 0..5 {
         log.send(data(P, 0, 3 * n, 3)).expect("in order");
@@ -43,7 +44,7 @@ fn p02_the_window_survives_a_restart() {
 }
 
 #[test]
-fn p03_the_second_batch_cannot_overtake_the_first_on_a_new_log() {
+fn p03_second_batch_cannot_overtake_first_on_new_log() {
     let mut log = Log::new();
     assert!(is_out_of_order(&log.send(data(P, 0, 17, 5))));
     assert_eq!(log.send(data(P, 0, 0, 17)), Ok(0));
@@ -58,7 +59,7 @@ fn p03_the_second_batch_cannot_overtake_the_first_on_a_new_log() {
 }
 
 #[test]
-fn p03_a_version_2_transaction_of_an_unknown_producer_begins_at_0() {
+fn p03_unknown_tv2_producer_must_start_at_sequence_zero() {
     let mut log = Log::new();
     log.plain(1);
     let verify = |log: &mut Log, sequence| match log
@@ -66,7 +67,7 @@ fn p03_a_version_2_transaction_of_an_unknown_producer_begins_at_0() {
         .begin_verification(NOW_MS, P, 0, sequence, true)
     {
         Ok(Verification::Needed(guard)) => Some(guard),
-        other => panic!("verification is needed, not {other:?}"),
+        other => panic!("expected verification to be needed, got {other:?}"),
     };
     let guard = verify(&mut log, 5);
     assert!(is_out_of_order(&log.append(txn(P, 0, 5, 1), guard)));
@@ -92,26 +93,26 @@ fn p04_sequences_wrap() {
 }
 
 #[test]
-fn p06_a_write_after_the_abort_cannot_open_a_transaction() {
+fn p06_write_after_abort_cannot_open_transaction() {
     for version in [0, 2] {
         let mut log = Log::with(LogConfig::default());
         let Ok(Verification::Needed(guard)) =
             log.partition.begin_verification(NOW_MS, P, 0, 0, version == 2)
         else {
-            panic!("verification is needed")
+            panic!("expected verification to be needed")
         };
         let marker_epoch = if version == 2 { 1 } else { 0 };
-        log.mark(&marker(P, marker_epoch, Decision::Abort, version)).expect("taken");
+        log.mark(&marker(P, marker_epoch, Decision::Abort, version)).expect("accepted");
         log.persist();
         let late = log.append(txn(P, 0, 0, 3), Some(guard));
         assert!(late.is_err());
         log.persist();
-        assert_eq!(log.lso(), log.partition.log_end(), "nothing is open");
+        assert_eq!(log.lso(), log.partition.log_end(), "no transaction is open");
     }
 }
 
 #[test]
-fn p06_without_a_guard_or_with_another_nothing_is_appended() {
+fn p06_append_with_missing_or_wrong_guard_is_rejected() {
     let mut log = Log::with(LogConfig::default());
     for guard in [None, Some(Guard(99))] {
         let error = log.append(txn(P, 0, 0, 1), guard).expect_err("unverified");
@@ -121,13 +122,13 @@ fn p06_without_a_guard_or_with_another_nothing_is_appended() {
 }
 
 #[test]
-fn a_version_2_marker_keeps_the_verification_of_the_next_transaction() {
+fn tv2_marker_keeps_verification_of_next_transaction() {
     let mut log = Log::with(LogConfig::default());
     let Ok(Verification::Needed(guard)) = log.partition.begin_verification(NOW_MS, P, 1, 0, true)
     else {
-        panic!("verification is needed")
+        panic!("expected verification to be needed")
     };
-    log.mark(&marker(P, 1, Decision::Commit, 2)).expect("taken");
+    log.mark(&marker(P, 1, Decision::Commit, 2)).expect("accepted");
     assert!(log.append(txn(P, 1, 0, 1), Some(guard)).is_ok());
     assert_eq!(log.partition.verifications.get(P), None);
     assert_eq!(
@@ -136,39 +137,41 @@ fn a_version_2_marker_keeps_the_verification_of_the_next_transaction() {
     );
 }
 
-/// A client that was of version 2 went back: the verification that its first epoch left behind is
-/// not of the transaction after the marker.
+/// A client downgraded from TV2. The verification left by its first epoch must not be mistaken for
+/// that of the transaction after the marker.
 #[test]
-fn p06_a_marker_ends_a_verification_that_an_older_client_joined_at_a_higher_epoch() {
+fn p06_marker_ends_verification_joined_by_legacy_client_at_higher_epoch() {
     let mut log = Log::with(LogConfig::default());
     for (epoch, supports_epoch_bump) in [(0, true), (6, false)] {
         let begun = log.partition.begin_verification(NOW_MS, P, epoch, 0, supports_epoch_bump);
         assert!(matches!(begun, Ok(Verification::Needed(_))));
     }
     let guard = log.partition.verifications.get(P).map(|state| state.guard);
-    log.mark(&marker(P, 6, Decision::Abort, 2)).expect("taken");
-    let error = log.append(txn(P, 6, 0, 1), guard).expect_err("the transaction is over");
+    log.mark(&marker(P, 6, Decision::Abort, 2)).expect("accepted");
+    let error = log.append(txn(P, 6, 0, 1), guard).expect_err("the transaction has ended");
     assert_eq!(ErrorCode::from(&error), ErrorCode::InvalidTxnState);
     assert_eq!(log.partition.log_end(), 1);
 }
 
 #[test]
-fn a_classic_owner_that_joins_a_verification_loses_it_to_its_own_abort() {
+fn abort_marker_ends_verification_joined_by_legacy_producer() {
     for before in [0, 4] {
         let mut log = Log::with(LogConfig::default());
-        // One of version 2 waits still, for the epoch before or for the same.
+        // A TV2 verification is still in flight, for an earlier epoch or the same one.
         let first = log.partition.begin_verification(NOW_MS, P, before, 0, true);
-        let Ok(Verification::Needed(guard)) = first else { panic!("verification is needed") };
+        let Ok(Verification::Needed(guard)) = first else {
+            panic!("expected verification to be needed")
+        };
         assert_eq!(log.partition.begin_verification(NOW_MS, P, 4, 0, false), first);
-        log.mark(&marker(P, 4, Decision::Abort, 0)).expect("taken");
+        log.mark(&marker(P, 4, Decision::Abort, 0)).expect("accepted");
         log.persist();
-        assert!(log.append(txn(P, 4, 0, 1), Some(guard)).is_err(), "epoch {before} before");
-        assert_eq!(log.lso(), log.partition.log_end(), "nothing is open");
+        assert!(log.append(txn(P, 4, 0, 1), Some(guard)).is_err(), "earlier epoch {before}");
+        assert_eq!(log.lso(), log.partition.log_end(), "no transaction is open");
     }
 }
 
 #[test]
-fn a_joined_verification_keeps_its_guard_and_takes_the_lowest_sequence() {
+fn joined_verification_keeps_guard_and_lowest_sequence() {
     let mut log = Log::with(LogConfig::default());
     log.plain(1);
     let mut begin = |epoch, sequence| {
@@ -180,42 +183,46 @@ fn a_joined_verification_keeps_its_guard_and_takes_the_lowest_sequence() {
     assert_eq!(begin(0, 2), (first.clone(), Some(2)));
     assert_eq!(begin(0, 9), (first.clone(), Some(2)));
     assert_eq!(begin(1, 7), (first.clone(), Some(7)));
-    let Ok(Verification::Needed(guard)) = first else { panic!("verification is needed") };
+    let Ok(Verification::Needed(guard)) = first else {
+        panic!("expected verification to be needed")
+    };
     assert!(is_out_of_order(&log.append(txn(P, 1, 8, 1), Some(guard))), "8 is above 7");
     assert_eq!(log.append(txn(P, 1, 7, 1), Some(guard)).map(|_| ()), Ok(()));
 }
 
 #[test]
-fn verification_refuses_a_fenced_producer_and_skips_what_is_open_or_switched_off() {
+fn verification_rejects_fenced_producer_and_is_skipped_if_open_or_disabled() {
     let mut log = Log::new();
     log.send(txn(P, 3, 0, 1)).expect("open");
     let begin =
         |log: &mut Log, epoch, bump| log.partition.begin_verification(NOW_MS, P, epoch, 0, bump);
-    assert_eq!(begin(&mut log, 2, false), Ok(Verification::NotNeeded), "switched off");
+    assert_eq!(begin(&mut log, 2, false), Ok(Verification::NotNeeded), "verification is disabled");
     assert!(is_fenced(&begin(&mut log, 2, true)));
     assert_eq!(begin(&mut log, 3, true), Ok(Verification::NotNeeded), "open");
     assert!(matches!(begin(&mut log, 4, true), Ok(Verification::Needed(_))));
 }
 
 #[test]
-fn a_coordinator_writes_without_sequences_but_not_without_a_guard() {
+fn coordinator_append_needs_guard_but_no_sequence() {
     let mut log = Log::with(LogConfig::default());
     let offsets = batch(txn(P, 0, -1, 1), NOW_MS);
     let mut write = |guard| log.partition.append(NOW_MS, &offsets, Origin::Coordinator, guard);
     assert_eq!(write(None), Err(AppendError::NotVerified { producer_id: P }));
     let Ok(Verification::Needed(guard)) = log.partition.begin_verification(NOW_MS, P, 0, -1, true)
     else {
-        panic!("verification is needed")
+        panic!("expected verification to be needed")
     };
     for expected in 0..3 {
         let new = log.partition.append(NOW_MS, &offsets, Origin::Coordinator, Some(guard));
-        let Ok(Appended::New(new)) = new else { panic!("a coordinator has no duplicates") };
+        let Ok(Appended::New(new)) = new else {
+            panic!("coordinator appends are never duplicates")
+        };
         assert_eq!(new.base_offset, expected);
     }
 }
 
 #[test]
-fn p07_a_late_marker_does_not_end_the_next_transaction() {
+fn p07_late_marker_does_not_end_next_transaction() {
     let mut log = Log::new();
     log.send(txn(P, 0, 0, 3)).expect("first");
     assert_eq!(log.mark(&marker(P, 1, Decision::Commit, 2)), Ok(3));
@@ -238,7 +245,7 @@ fn p07_a_late_marker_does_not_end_the_next_transaction() {
 }
 
 #[test]
-fn p08_a_repeated_marker_is_taken() {
+fn p08_retried_marker_is_accepted() {
     let mut log = Log::new();
     log.send(txn(P, 0, 0, 3)).expect("first");
     for offset in 3..6 {
@@ -250,17 +257,17 @@ fn p08_a_repeated_marker_is_taken() {
 }
 
 #[test]
-fn a_classic_marker_keeps_the_window() {
+fn same_epoch_marker_keeps_retained_batches() {
     let mut log = Log::new();
     log.send(txn(P, 0, 0, 3)).expect("first");
-    log.mark(&marker(P, 0, Decision::Commit, 0)).expect("taken");
+    log.mark(&marker(P, 0, Decision::Commit, 0)).expect("accepted");
     assert_eq!(log.send(txn(P, 0, 0, 3)), Ok(0));
-    log.mark(&marker(P, 1, Decision::Commit, 0)).expect("taken");
+    log.mark(&marker(P, 1, Decision::Commit, 0)).expect("accepted");
     assert!(is_fenced(&log.send(txn(P, 0, 0, 3))));
 }
 
 #[test]
-fn p12_stable_ends_below_the_first_open_record_until_the_marker_is_durable() {
+fn p12_last_stable_offset_advances_only_when_marker_is_durable() {
     let mut log = Log::new();
     log.plain(1);
     log.send(txn(P, 0, 0, 2)).expect("open");
@@ -271,7 +278,7 @@ fn p12_stable_ends_below_the_first_open_record_until_the_marker_is_durable() {
     assert_eq!(bound(&log, Isolation::ReadCommitted), 1);
     assert_eq!(bound(&log, Isolation::ReadUncommitted), 4);
     assert_eq!(log.aborted(0), []);
-    log.mark(&marker(P, 0, Decision::Abort, 0)).expect("taken");
+    log.mark(&marker(P, 0, Decision::Abort, 0)).expect("accepted");
     assert_eq!(log.lso(), 1, "the marker is not durable yet");
     assert_eq!(log.partition.drain_new_aborted(), []);
     log.persist();
@@ -281,7 +288,7 @@ fn p12_stable_ends_below_the_first_open_record_until_the_marker_is_durable() {
 }
 
 #[test]
-fn p14_the_list_covers_everything_in_the_answer() {
+fn p14_aborted_list_covers_entire_fetch_response() {
     let mut log = Log::new();
     log.plain(2);
     log.send(txn(P, 0, 0, 1)).expect("@2");
@@ -298,7 +305,7 @@ fn p14_the_list_covers_everything_in_the_answer() {
 }
 
 #[test]
-fn p15_the_list_is_ascending_by_first_offset_before_and_after_a_restart() {
+fn p15_aborted_list_is_sorted_before_and_after_restart() {
     let mut log = Log::new();
     log.plain(1);
     log.send(txn(P, 0, 0, 1)).expect("@1");
@@ -312,7 +319,7 @@ fn p15_the_list_is_ascending_by_first_offset_before_and_after_a_restart() {
 }
 
 #[test]
-fn p22_an_idle_producer_is_forgotten_and_goes_on() {
+fn p22_expired_producer_can_continue_its_sequence() {
     let expiration = LogConfig {
         producer_id_expiration_ms: 100,
         verification_enabled: false,
@@ -324,15 +331,15 @@ fn p22_an_idle_producer_is_forgotten_and_goes_on() {
     log.persist();
     log.partition.expire_producers(NOW_MS + 10_000);
     let left: Vec<_> = log.partition.producers().map(|producer| producer.producer_id).collect();
-    assert_eq!(left, [Q], "an open transaction is never forgotten");
+    assert_eq!(left, [Q], "a producer with an open transaction never expires");
     assert_eq!(log.send(data(P, 0, 5, 2)), Ok(6));
     assert_eq!(log.send(data(P, 0, 5, 2)), Ok(6));
     assert!(is_out_of_order(&log.send(data(P, 0, 9, 1))));
 }
 
-/// KAFKA-9144: what counts is the marker, not the data before it.
+/// KAFKA-9144: expiration is measured from the marker, not from the data before it.
 #[test]
-fn p22_a_marker_is_a_sign_of_life_of_its_producer() {
+fn p22_marker_resets_producer_expiration() {
     let expiration = LogConfig {
         producer_id_expiration_ms: 100,
         verification_enabled: false,
@@ -350,7 +357,7 @@ fn p22_a_marker_is_a_sign_of_life_of_its_producer() {
 }
 
 #[test]
-fn p25_the_last_epoch_ends_its_transaction_and_fences_the_one_below() {
+fn p25_max_epoch_marker_ends_transaction_and_fences_previous_epoch() {
     let mut log = Log::new();
     log.send(txn(P, 32766, 0, 1)).expect("open");
     assert_eq!(log.mark(&marker(P, 32767, Decision::Commit, 2)), Ok(1));
@@ -359,7 +366,7 @@ fn p25_the_last_epoch_ends_its_transaction_and_fences_the_one_below() {
 }
 
 #[test]
-fn p28_a_snapshot_holds_nothing_that_is_not_durable() {
+fn p28_snapshot_contains_only_durable_state() {
     let mut log = Log::new();
     log.send(data(P, 0, 0, 3)).expect("@0");
     log.send(data(P, 0, 3, 3)).expect("@3");
@@ -374,7 +381,7 @@ fn p28_a_snapshot_holds_nothing_that_is_not_durable() {
 }
 
 #[test]
-fn a_plain_batch_inside_an_open_transaction_is_refused() {
+fn non_transactional_batch_in_open_transaction_is_rejected() {
     let mut log = Log::new();
     log.send(txn(P, 0, 0, 1)).expect("open");
     let error = log.send(data(P, 0, 1, 1)).expect_err("outside");
@@ -382,7 +389,7 @@ fn a_plain_batch_inside_an_open_transaction_is_refused() {
 }
 
 #[test]
-fn a_marker_of_a_replaced_coordinator_is_refused_after_its_epoch_was_judged() {
+fn coordinator_epoch_is_checked_after_producer_epoch() {
     let mut log = Log::new();
     log.mark(&Marker { coordinator_epoch: 5, ..marker(P, 3, Decision::Commit, 0) }).expect("new");
     let old = Marker { coordinator_epoch: 4, ..marker(P, 3, Decision::Commit, 0) };
@@ -393,7 +400,7 @@ fn a_marker_of_a_replaced_coordinator_is_refused_after_its_epoch_was_judged() {
 }
 
 #[test]
-fn sizes_keys_and_times_are_judged_by_the_topics_settings() {
+fn size_key_and_timestamp_checks_follow_topic_config() {
     let plain = batch(data(-1, -1, -1, 2), NOW_MS);
     let judge = |config: LogConfig, batch: &CheckedBatch| {
         let mut partition = Log::with(config).partition;
@@ -427,19 +434,21 @@ fn sizes_keys_and_times_are_judged_by_the_topics_settings() {
 }
 
 #[test]
-fn an_answer_names_the_append_time_only_where_the_topic_has_the_brokers() {
+fn append_time_is_returned_only_for_log_append_time_topics() {
     for (timestamp_type, expected) in
         [(TimestampType::CreateTime, -1), (TimestampType::LogAppendTime, NOW_MS)]
     {
         let mut log = Log::with(LogConfig { timestamp_type, ..LogConfig::default() });
-        let Ok(Appended::New(new)) = log.append(data(P, 0, 0, 2), None) else { panic!("taken") };
+        let Ok(Appended::New(new)) = log.append(data(P, 0, 0, 2), None) else {
+            panic!("expected a new batch")
+        };
         assert_eq!(new.log_append_time_ms, expected);
         assert_eq!(new.batch.header().timestamp_type(), timestamp_type);
     }
 }
 
 #[test]
-fn a_batch_is_kept_in_the_codec_of_its_topic_or_in_the_producers_where_that_has_none() {
+fn batch_is_stored_in_topic_codec_or_producer_codec() {
     use crate::batch::Compression::{Gzip, Lz4, None as Plain};
     let sent = batch(data(P, 0, 0, 2), NOW_MS);
     for (wanted, kept) in
@@ -447,13 +456,13 @@ fn a_batch_is_kept_in_the_codec_of_its_topic_or_in_the_producers_where_that_has_
     {
         let mut log = Log::with(LogConfig { compression: wanted, ..LogConfig::default() });
         let taken = log.partition.append(NOW_MS, &sent, Origin::Client, None);
-        let Ok(Appended::New(new)) = taken else { panic!("taken") };
+        let Ok(Appended::New(new)) = taken else { panic!("expected a new batch") };
         assert_eq!(new.batch.header().compression(), Some(kept));
     }
 }
 
 #[test]
-fn refused_records_are_named_by_index_in_kafkas_words() {
+fn rejected_records_are_reported_with_index_and_kafka_message() {
     let mut log = Log::new();
     let future = NOW_MS + 7_200_000;
     let batch = BatchBuilder::new(future)
@@ -463,10 +472,12 @@ fn refused_records_are_named_by_index_in_kafkas_words() {
         .at(future)
         .record(None, None, &[])
         .build();
-    let error = log.partition.append(NOW_MS, &batch, Origin::Client, None).expect_err("refused");
+    let error = log.partition.append(NOW_MS, &batch, Origin::Client, None).expect_err("rejected");
     let text = std::format!("{error}");
     assert_eq!(text, "One or more records have been rejected due to invalid timestamp");
-    let AppendError::InvalidRecords { errors, .. } = error else { panic!("records were refused") };
+    let AppendError::InvalidRecords { errors, .. } = error else {
+        panic!("expected InvalidRecords")
+    };
     assert_eq!(errors.iter().map(|error| error.index).collect::<Vec<_>>(), [0, 2]);
     assert_eq!(
         errors[1].message,
@@ -476,7 +487,7 @@ fn refused_records_are_named_by_index_in_kafkas_words() {
 }
 
 #[test]
-fn a_duplicate_is_answered_with_its_timestamp_and_changes_nothing() {
+fn duplicate_returns_its_timestamp_and_changes_no_state() {
     let mut log = Log::new();
     log.send(data(P, 0, 0, 2)).expect("new");
     let before = log.partition.clone();
@@ -487,13 +498,13 @@ fn a_duplicate_is_answered_with_its_timestamp_and_changes_nothing() {
 }
 
 #[test]
-fn deleting_into_an_open_transaction_moves_the_stable_offset_with_the_log_start() {
+fn deleting_into_open_transaction_advances_last_stable_offset() {
     let mut log = Log::new();
     log.send(txn(P, 0, 0, 4)).expect("open");
     log.persist();
     log.partition.delete_records_to(2);
     assert_eq!((log.lso(), log.partition.log_start()), (2, 2));
-    log.mark(&marker(P, 0, Decision::Abort, 0)).expect("taken");
+    log.mark(&marker(P, 0, Decision::Abort, 0)).expect("accepted");
     log.persist();
     assert_eq!(log.lso(), 5);
 }

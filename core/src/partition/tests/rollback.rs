@@ -1,4 +1,5 @@
-//! Taking back equals never having appended; recovering equals having lived on.
+//! Property tests: a rollback is equivalent to never having appended, and recovery reproduces the
+//! live state.
 
 use proptest::prelude::*;
 
@@ -8,9 +9,9 @@ use super::*;
 enum Step {
     Send(Data),
     Mark(Marker),
-    /// Makes this share of the appends in flight durable, in quarters.
+    /// Persists this many quarters of the in-flight appends.
     Persist(i64),
-    /// Takes back this share of the appends in flight, in quarters.
+    /// Rolls back this many quarters of the in-flight appends.
     RollBack(i64),
     Snapshot,
 }
@@ -34,7 +35,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A log, and the steps that changed it, each with the last offset it got.
+/// A log and the steps that appended to it, each with its last offset.
 struct Run {
     log: Log,
     taken: Vec<(Step, Offset)>,
@@ -48,7 +49,8 @@ fn run(steps: &[Step]) -> Run {
         let before = log.partition.log_end();
         match step {
             Step::Send(data) => {
-                // Follow the producer's sequence half of the time, so that batches are taken.
+                // Use the producer's next sequence for multi-record batches, so that many batches
+                // are accepted.
                 let mut data = *data;
                 if let Some(entry) =
                     log.partition.producers.get(&data.pid).filter(|_| data.count > 1)
@@ -93,8 +95,12 @@ fn replayed(taken: &[(Step, Offset)]) -> Log {
     let mut log = Log::new();
     for (step, last) in taken {
         match step {
-            Step::Send(data) => drop(log.send(*data).expect("it was taken before")),
-            Step::Mark(marker) => drop(log.mark(marker).expect("it was taken before")),
+            Step::Send(data) => {
+                drop(log.send(*data).expect("batch was accepted in the original run"))
+            }
+            Step::Mark(marker) => {
+                drop(log.mark(marker).expect("marker was accepted in the original run"))
+            }
             _ => {}
         }
         assert_eq!(log.partition.log_end(), last + 1);
@@ -107,7 +113,7 @@ fn replayed(taken: &[(Step, Offset)]) -> Log {
 
 proptest! {
     #[test]
-    fn taking_back_equals_never_having_appended(
+    fn rollback_is_equivalent_to_never_appending(
         steps in prop::collection::vec(any_step(), 1..60),
     ) {
         let mut run = run(&steps);
@@ -120,7 +126,7 @@ proptest! {
     }
 
     #[test]
-    fn recovering_equals_having_lived_on(
+    fn recovered_state_equals_live_state(
         steps in prop::collection::vec(any_step(), 1..60),
         with_snapshot in any::<bool>(),
     ) {
@@ -137,7 +143,7 @@ proptest! {
     }
 
     #[test]
-    fn the_aborted_list_is_what_looking_at_every_transaction_gives(
+    fn aborted_list_matches_full_scan(
         steps in prop::collection::vec(any_step(), 1..60),
     ) {
         let mut log = run(&steps).log;
@@ -159,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn the_stable_offset_never_goes_back(steps in prop::collection::vec(any_step(), 1..60)) {
+    fn last_stable_offset_never_decreases(steps in prop::collection::vec(any_step(), 1..60)) {
         let mut before = 0;
         for end in 1..=steps.len() {
             let stable = run(&steps[..end]).log.lso();

@@ -1,9 +1,9 @@
-//! A crash between any two effects of a transaction.
+//! Tests crashes between any two effects of a transaction.
 
 use super::*;
 use Decision::{Abort, Commit};
 
-/// One step of the world outside; `false` when there is nothing left to do.
+/// Completes one pending append or marker. Returns `false` if there is none.
 fn step(world: &mut World) -> bool {
     world.persist() || world.write_marker()
 }
@@ -11,13 +11,13 @@ fn step(world: &mut World) -> bool {
 fn prepared_states(log: &Records) -> Vec<TxnState> {
     log.iter()
         .filter_map(|(_, value)| value.as_ref())
-        .map(|value| records::decode_value(value).expect("our own value").state)
+        .map(|value| records::decode_value(value).expect("value decodes").state)
         .filter(|state| state.is_prepared())
         .collect()
 }
 
 #[test]
-fn a_crash_at_every_point_keeps_the_decision_and_owes_every_marker() {
+fn crash_at_any_point_preserves_decision_and_resends_markers() {
     for decision in [Commit, Abort] {
         for v5 in [true, false] {
             for crash_at in 0..8 {
@@ -31,7 +31,7 @@ fn a_crash_at_every_point_keeps_the_decision_and_owes_every_marker() {
 
 fn crash_twice(decision: Decision, v5: bool, crash_at: usize, second_crash_at: usize) {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add_as(producer, &[0, 1, 2], if v5 { 2 } else { 0 }).expect("added");
     let to = world.send_end(producer, decision, v5);
     for _ in 0..crash_at {
@@ -46,7 +46,7 @@ fn crash_twice(decision: Decision, v5: bool, crash_at: usize, second_crash_at: u
     world.written.retain(|_| completed);
     world.crash();
     if decided && !completed {
-        assert_eq!(world.markers.len(), 3, "recovery owes every marker");
+        assert_eq!(world.markers.len(), 3, "recovery resends every marker");
     }
     world.settle();
     if decided {
@@ -54,7 +54,7 @@ fn crash_twice(decision: Decision, v5: bool, crash_at: usize, second_crash_at: u
             if decision == Commit { TxnState::CompleteCommit } else { TxnState::CompleteAbort };
         assert_eq!(world.state(), wanted);
         let again = world.end_as(producer, decision, v5);
-        assert_eq!(again, Ok((producer.0, i16::from(v5))), "the answer may have been lost");
+        assert_eq!(again, Ok((producer.0, i16::from(v5))), "a retry gets the same response");
         for partition in 0..3 {
             assert!(world.written.iter().any(|(to, _)| *to == topic(partition)));
         }
@@ -68,9 +68,9 @@ fn crash_twice(decision: Decision, v5: bool, crash_at: usize, second_crash_at: u
 }
 
 #[test]
-fn an_open_transaction_times_out_after_a_restart_by_its_persisted_start() {
+fn open_transaction_times_out_from_persisted_start_after_restart() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0, 1]).expect("added");
     world.pass(59_000);
     world.crash();
@@ -85,9 +85,9 @@ fn an_open_transaction_times_out_after_a_restart_by_its_persisted_start() {
 }
 
 #[test]
-fn a_topic_that_is_created_again_while_its_transactions_are_read_changes_none_that_is_half_read() {
+fn topic_recreation_during_load_is_applied_after_load() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add_as(producer, &[0, 1], 2).expect("added");
     let half = world.log.len();
     assert_eq!(world.end(producer, Abort).map(|(id, _)| id), Ok(producer.0));
@@ -97,21 +97,22 @@ fn a_topic_that_is_created_again_while_its_transactions_are_read_changes_none_th
         if at == half {
             world.txn.forget_partitions(&"t".into());
             world.drain();
-            assert!(world.appends.is_empty(), "what is written would be older than what is read");
+            assert!(world.appends.is_empty(), "partially loaded state must not be written back");
         }
-        world.txn.load_record(0, key, value.as_ref()).expect("our own record");
+        world.txn.load_record(0, key, value.as_ref()).expect("record decodes");
     }
     world.txn.loaded(world.now, 0);
     world.drain();
     assert_eq!(world.state(), TxnState::CompleteAbort);
     assert!(world.appends.is_empty() && world.markers.is_empty());
 
-    // Cut off in the middle the transaction is open, and loses its partitions once it is read.
+    // With the log truncated halfway, the transaction is open and loses its partitions after
+    // loading.
     world.log.truncate(half);
     world.txn.load(world.now, 0, 2);
     world.txn.forget_partitions(&"t".into());
     for (key, value) in world.log.clone() {
-        world.txn.load_record(0, &key, value.as_ref()).expect("our own record");
+        world.txn.load_record(0, &key, value.as_ref()).expect("record decodes");
     }
     world.txn.loaded(world.now, 0);
     world.drain();

@@ -1,4 +1,4 @@
-//! Topics that are created again while transactions have partitions of the old one.
+//! Tests recreating a topic while transactions include partitions of the deleted one.
 
 use super::*;
 use Decision::Abort;
@@ -9,7 +9,7 @@ impl World {
         self.drain();
     }
 
-    /// The partitions of the transaction, as memory and the log have them.
+    /// Returns the transaction's partitions, in memory and in the log.
     fn partitions(&self) -> (Vec<TopicPartition>, Vec<TopicPartition>) {
         let of = |all: BTreeMap<Arc<str>, Metadata>| {
             all.get(ID).map_or(Vec::new(), |metadata| metadata.partitions.iter().cloned().collect())
@@ -20,27 +20,31 @@ impl World {
 
 fn with_an_open_transaction() -> (World, (i64, i16)) {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0]).expect("added");
     (world, producer)
 }
 
 #[test]
-fn a_partition_that_is_being_added_while_its_topic_is_created_again_leaves_the_transaction() {
+fn partition_added_during_topic_recreation_is_removed() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     let to = world.send_add(producer, &[0, 1], 2);
     world.recreate();
-    assert_eq!(world.appends.len(), 1, "the record with them is on its way");
+    assert_eq!(world.appends.len(), 1, "only the original append is in flight");
     world.settle();
     assert_eq!(world.reply_to(to), Some(TxnReply::AddPartitions(Ok(()))));
     assert_eq!(world.partitions(), (vec![], vec![]));
     assert_eq!(world.end(producer, Abort), Ok((producer.0, 1)));
-    assert_eq!(world.written, [], "the new topic gets no marker of a transaction of the old one");
+    assert_eq!(
+        world.written,
+        [],
+        "the new topic gets no marker for a transaction on the deleted one"
+    );
 }
 
 #[test]
-fn partitions_of_the_old_topic_leave_the_transaction_when_the_pending_record_fails() {
+fn deleted_partitions_are_removed_when_pending_append_fails() {
     let (mut world, producer) = with_an_open_transaction();
     world.send_add(producer, &[1], 2);
     world.recreate();
@@ -51,7 +55,7 @@ fn partitions_of_the_old_topic_leave_the_transaction_when_the_pending_record_fai
 }
 
 #[test]
-fn a_decision_that_is_on_its_way_while_the_topic_is_created_again_sends_it_no_marker() {
+fn in_flight_decision_sends_no_marker_to_recreated_topic() {
     let (mut world, producer) = with_an_open_transaction();
     let to = world.send_end(producer, Abort, true);
     world.recreate();
@@ -61,13 +65,13 @@ fn a_decision_that_is_on_its_way_while_the_topic_is_created_again_sends_it_no_ma
 }
 
 #[test]
-fn a_record_without_the_partitions_of_the_old_topic_is_tried_until_the_log_has_it() {
+fn rewrite_without_deleted_partitions_is_retried_until_persisted() {
     let (mut world, _) = with_an_open_transaction();
     world.recreate();
     for _ in 0..3 {
         world.fail_append(LogAppendError::NotAvailable);
         assert_eq!(world.partitions(), (vec![], vec![topic(0)]));
-        assert!(world.appends.is_empty(), "not before the back-off");
+        assert!(world.appends.is_empty(), "no retry before the backoff expires");
         world.pass(1_000);
         assert_eq!(world.appends.len(), 1);
     }
@@ -81,23 +85,22 @@ fn a_record_without_the_partitions_of_the_old_topic_is_tried_until_the_log_has_i
 }
 
 #[test]
-fn what_is_written_once_more_waits_for_the_transition_that_is_pending() {
+fn rewrite_waits_for_pending_transition() {
     let (mut world, producer) = with_an_open_transaction();
     world.recreate();
     world.fail_append(LogAppendError::NotAvailable);
     world.send_add(producer, &[2], 2);
     world.pass(1_000);
-    assert_eq!(world.appends.len(), 1, "only the partition that is added");
+    assert_eq!(world.appends.len(), 1, "only the AddPartitionsToTxn append is in flight");
     world.persist();
     world.pass(1_000);
-    assert_eq!(world.appends.len(), 1, "what is in force, written once more");
+    assert_eq!(world.appends.len(), 1, "the current metadata is rewritten");
     world.settle();
     assert_eq!(world.partitions(), (vec![topic(2)], vec![topic(2)]));
 }
 
 #[test]
-fn a_producer_id_that_was_given_out_with_the_decision_outlives_a_record_written_once_more_at_level_0()
- {
+fn rotated_producer_id_survives_rewrite_at_transaction_version_0() {
     let (mut world, (pid, _)) = with_an_open_transaction();
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     let to = world.send_end((pid, 32_766), Abort, true);

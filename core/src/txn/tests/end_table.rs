@@ -1,4 +1,4 @@
-//! EndTxn in every state, for either decision, fresh and repeated, classic and v5.
+//! Tests EndTxn in every state: commit and abort, first attempt and retry, v0-4 and v5.
 
 use super::*;
 use crate::txn::end::{EndRow, end_bumped, end_classic};
@@ -20,7 +20,7 @@ const APPEND: Result<EndRow, TxnError> = Ok(EndRow::Append);
 const DONE: Result<EndRow, TxnError> = Ok(EndRow::Done);
 
 #[test]
-fn classic_in_every_state() {
+fn classic_end_txn_result_in_every_state() {
     let table = [
         (Ongoing, APPEND, APPEND),
         (CompleteCommit, DONE, Err(InvalidTxnState)),
@@ -39,7 +39,7 @@ fn classic_in_every_state() {
             assert_eq!(end(false, (1, 4)), Err(ProducerFenced), "{state:?}");
             assert_eq!(end(false, (1, 6)), Err(ProducerFenced), "{state:?}");
             assert_eq!(end(true, (1, 5)), Err(ConcurrentTransactions), "{state:?}");
-            // Classic: the producer is compared before the pending transition.
+            // EndTxn v0-4 checks the producer before the pending transition.
             assert_eq!(end(true, (2, 5)), Err(InvalidProducerIdMapping), "{state:?}");
             assert_eq!(end(true, (1, 4)), Err(ProducerFenced), "{state:?}");
         }
@@ -47,7 +47,7 @@ fn classic_in_every_state() {
 }
 
 #[test]
-fn v5_in_every_state() {
+fn end_txn_v5_result_in_every_state() {
     // State, then commit and abort with the epoch before the bump, then with the current epoch.
     let table = [
         (Ongoing, Err(ProducerFenced), Err(ProducerFenced), APPEND, APPEND),
@@ -80,7 +80,7 @@ fn v5_in_every_state() {
             assert_eq!(end((2, 5), decision), Err(InvalidProducerIdMapping), "{state:?}");
             assert_eq!(end((1, 3), decision), Err(ProducerFenced), "{state:?}");
             assert_eq!(end((1, 6), decision), Err(ProducerFenced), "{state:?}");
-            // v5: a pending transition wins over everything, even for a zombie (KAFKA-18464).
+            // EndTxn v5 checks the pending transition first, even for a zombie (KAFKA-18464).
             for producer in [(1, 5), (1, 3), (2, 5)] {
                 let answer = end_bumped(&metadata, true, producer, decision);
                 assert_eq!(answer, Err(ConcurrentTransactions), "{state:?}");
@@ -90,7 +90,7 @@ fn v5_in_every_state() {
 }
 
 #[test]
-fn the_commit_of_a_producer_that_the_coordinator_gave_up_on_is_fenced() {
+fn commit_after_coordinator_abort_is_fenced() {
     let mut metadata = in_state(CompleteAbort);
     metadata.aborted_by_coordinator = true;
     assert_eq!(end_bumped(&metadata, false, (1, 4), Commit), Err(ProducerFenced));
@@ -99,7 +99,7 @@ fn the_commit_of_a_producer_that_the_coordinator_gave_up_on_is_fenced() {
 }
 
 #[test]
-fn one_epoch_below_is_no_repeat_where_an_owner_of_old_ended_the_transaction() {
+fn previous_epoch_is_fenced_after_legacy_end_txn() {
     let by_old = |state| Metadata { client_version: 0, ..in_state(state) };
     for (state, decision) in [(CompleteCommit, Commit), (CompleteAbort, Abort)] {
         assert_eq!(end_bumped(&by_old(state), false, (1, 4), decision), Err(ProducerFenced));
@@ -107,7 +107,7 @@ fn one_epoch_below_is_no_repeat_where_an_owner_of_old_ended_the_transaction() {
 }
 
 #[test]
-fn a_repeat_across_the_change_of_the_producer_id_is_recognised() {
+fn end_txn_retry_is_recognised_after_producer_id_rotation() {
     let rotated = Metadata {
         previous_producer_id: 1,
         producer_id: 9,
@@ -120,7 +120,7 @@ fn a_repeat_across_the_change_of_the_producer_id_is_recognised() {
 }
 
 #[test]
-fn adding_partitions_in_every_state() {
+fn add_partitions_result_in_every_state() {
     for (state, wanted) in [
         (Empty, Ok(())),
         (Ongoing, Ok(())),
@@ -130,7 +130,7 @@ fn adding_partitions_in_every_state() {
         (PrepareAbort, Err(ConcurrentTransactions)),
     ] {
         let mut world = World::v2();
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         world.preset(|metadata| metadata.state = state);
         assert_eq!(world.add((producer.0 + 1, 0), &[0]), Err(InvalidProducerIdMapping));
         assert_eq!(world.add((producer.0, 1), &[0]), Err(ProducerFenced));
@@ -139,7 +139,7 @@ fn adding_partitions_in_every_state() {
 }
 
 #[test]
-fn verifying_in_every_state() {
+fn verification_result_in_every_state() {
     for (state, known, other) in [
         (Empty, Err(TxnError::TransactionAbortable), Err(TxnError::TransactionAbortable)),
         (Ongoing, Ok(()), Err(TxnError::TransactionAbortable)),
@@ -148,7 +148,7 @@ fn verifying_in_every_state() {
         (PrepareAbort, Err(ConcurrentTransactions), Err(ConcurrentTransactions)),
     ] {
         let mut world = World::v2();
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         world.add(producer, &[0]).expect("added");
         world.preset(|metadata| {
             metadata.state = state;
@@ -165,14 +165,14 @@ fn verifying_in_every_state() {
 }
 
 #[test]
-fn at_the_very_last_epoch_an_abort_goes_through_and_a_commit_does_not() {
+fn only_abort_succeeds_at_max_epoch() {
     let mut world = World::v2();
     let (producer_id, _) = world.init().expect("a new id");
     world.preset(|metadata| metadata.producer_epoch = i16::MAX);
     let producer = (producer_id, i16::MAX);
-    world.add(producer, &[0]).expect("it is the owner");
+    world.add(producer, &[0]).expect("the producer is the owner");
     assert_eq!(world.end(producer, Commit), Err(TxnError::Unknown));
-    let (after, epoch) = world.end(producer, Abort).expect("an abort needs no next epoch");
-    assert_ne!(after, producer_id, "the epochs are used up");
+    let (after, epoch) = world.end(producer, Abort).expect("an abort needs no epoch bump");
+    assert_ne!(after, producer_id, "the epoch is exhausted");
     assert_eq!((world.state(), epoch), (CompleteAbort, 0));
 }

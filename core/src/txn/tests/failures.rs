@@ -1,4 +1,4 @@
-//! Appends that fail, markers that are refused, partitions that move.
+//! Tests failed appends, rejected markers and leadership changes.
 
 use super::*;
 use Decision::{Abort, Commit};
@@ -11,7 +11,7 @@ const FAILURES: [(LogAppendError, TxnError); 4] = [
 ];
 
 #[test]
-fn a_failed_append_leaves_no_pending_state_behind() {
+fn failed_append_clears_pending_transition() {
     for (failure, wanted) in FAILURES {
         let mut world = World::v2();
         let to = world.send_init(None, 60_000);
@@ -20,13 +20,13 @@ fn a_failed_append_leaves_no_pending_state_behind() {
         assert_eq!(reply, Some(TxnReply::InitProducerId(Err(wanted))));
         let (pid, _) = world.producer();
         assert_eq!(world.add((pid, -1), &[0]), Err(TxnError::ProducerFenced), "no epoch yet");
-        let producer = world.init().expect("the next attempt");
+        let producer = world.init().expect("the retry succeeds");
         assert_eq!(producer, (pid, 0));
         let to = world.send_add(producer, &[0], 2);
         world.fail_append(failure);
         assert_eq!(world.reply_to(to), Some(TxnReply::AddPartitions(Err(wanted))));
-        assert_eq!(world.state(), TxnState::Empty, "memory never runs ahead of the log");
-        world.add(producer, &[0]).expect("the next attempt");
+        assert_eq!(world.state(), TxnState::Empty, "in-memory state is never ahead of the log");
+        world.add(producer, &[0]).expect("the retry succeeds");
         for (decision, v5) in [(Commit, true), (Abort, true), (Commit, false), (Abort, false)] {
             let to = world.send_end(producer, decision, v5);
             world.fail_append(failure);
@@ -38,10 +38,10 @@ fn a_failed_append_leaves_no_pending_state_behind() {
 }
 
 #[test]
-fn failed_fences_raise_the_epoch_once_however_many_there_are() {
+fn repeated_failed_fences_bump_epoch_only_once() {
     for level in [1, 2] {
         let mut world = World::new(TxnConfig { transaction_version: level, ..test_config() });
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         world.add(producer, &[0]).expect("added");
         for _ in 0..40_000 {
             world.send_init(None, 60_000);
@@ -53,17 +53,17 @@ fn failed_fences_raise_the_epoch_once_however_many_there_are() {
 }
 
 #[test]
-fn complete_is_written_again_until_the_log_takes_it() {
+fn complete_record_is_retried_until_persisted() {
     for (failure, _) in FAILURES {
         let mut world = World::v2();
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         world.add(producer, &[0]).expect("added");
         world.send_end(producer, Commit, true);
         world.persist();
         world.write_marker();
         for _ in 0..5 {
             world.fail_append(failure);
-            assert!(world.appends.is_empty(), "not before the back-off");
+            assert!(world.appends.is_empty(), "no retry before the backoff expires");
             assert!(world.txn.next_timeout().is_some_and(|at| at <= world.now.at.after_ms(1_000)));
             assert_eq!(world.init(), Err(TxnError::ConcurrentTransactions));
             world.pass(1_000);
@@ -75,7 +75,7 @@ fn complete_is_written_again_until_the_log_takes_it() {
 }
 
 #[test]
-fn a_marker_that_is_not_written_is_tried_again_and_never_skipped() {
+fn failed_marker_is_retried_and_never_skipped() {
     for error in [
         ErrorCode::UnknownTopicOrPartition,
         ErrorCode::NotLeaderOrFollower,
@@ -86,7 +86,7 @@ fn a_marker_that_is_not_written_is_tried_again_and_never_skipped() {
         ErrorCode::UnknownServerError,
     ] {
         let mut world = World::v2();
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         world.add(producer, &[0, 1]).expect("added");
         world.send_end(producer, Abort, true);
         world.persist();
@@ -99,17 +99,17 @@ fn a_marker_that_is_not_written_is_tried_again_and_never_skipped() {
             assert_eq!(world.markers.len(), 1, "{error:?}");
         }
         world.txn.marker_done(world.now, first_token, Ok(()));
-        assert_eq!(world.state(), TxnState::PrepareAbort, "a late answer counts for nothing");
+        assert_eq!(world.state(), TxnState::PrepareAbort, "a late response is ignored");
         world.settle();
         assert_eq!(world.state(), TxnState::CompleteAbort);
     }
 }
 
 #[test]
-fn a_coordinator_that_was_replaced_gives_up_and_its_successor_goes_on() {
+fn fenced_coordinator_stops_and_successor_resends_markers() {
     for error in [ErrorCode::TransactionCoordinatorFenced, ErrorCode::InvalidProducerEpoch] {
         let mut world = World::v2();
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         world.add(producer, &[0, 1]).expect("added");
         world.send_end(producer, Abort, true);
         world.persist();
@@ -127,9 +127,9 @@ fn a_coordinator_that_was_replaced_gives_up_and_its_successor_goes_on() {
 }
 
 #[test]
-fn a_refused_marker_of_one_transaction_leaves_those_of_others_owed() {
+fn rejected_marker_does_not_affect_other_transactions() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0]).expect("added");
     let other =
         TxnReplyTo::Client(world.send_init_as(InitProducerId {
@@ -138,7 +138,7 @@ fn a_refused_marker_of_one_transaction_leaves_those_of_others_owed() {
         }));
     world.settle();
     let Some(TxnReply::InitProducerId(Ok(given))) = world.reply_to(other) else {
-        panic!("a producer")
+        panic!("expected InitProducerId to succeed")
     };
     let (pid, epoch) = (given.producer_id, given.producer_epoch);
     let (add, end) = (TxnReplyTo::Client(world.request()), world.request());
@@ -152,15 +152,19 @@ fn a_refused_marker_of_one_transaction_leaves_those_of_others_owed() {
     world.persist();
     world.fail_marker(ErrorCode::TransactionCoordinatorFenced);
     world.settle();
-    assert_eq!(world.state(), TxnState::PrepareAbort, "a newer coordinator goes on with it");
+    assert_eq!(
+        world.state(),
+        TxnState::PrepareAbort,
+        "completion is left to the newer coordinator"
+    );
     assert_eq!(world.end_reply(end), Some(Ok((pid, epoch + 1))));
     assert_eq!(world.txn.describe("y").map(|other| other.state), Ok(TxnState::CompleteCommit));
 }
 
 #[test]
-fn the_back_off_of_a_marker_doubles() {
+fn marker_backoff_doubles_up_to_maximum() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0]).expect("added");
     world.send_end(producer, Commit, true);
     world.persist();
@@ -174,10 +178,10 @@ fn the_back_off_of_a_marker_doubles() {
 }
 
 #[test]
-fn an_append_that_ends_after_the_partition_moved_is_answered_and_changes_nothing() {
+fn append_completing_after_leadership_change_returns_not_coordinator() {
     for result in [Ok(()), Err(LogAppendError::NotAvailable)] {
         let mut world = World::v2();
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         let to = world.send_add(producer, &[0], 2);
         let (append, _) = world.appends.pop_front().expect("an append");
         world.txn.resign(0);
@@ -192,9 +196,9 @@ fn an_append_that_ends_after_the_partition_moved_is_answered_and_changes_nothing
 }
 
 #[test]
-fn markers_of_a_partition_that_moved_away_are_forgotten() {
+fn markers_are_dropped_on_resignation() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0]).expect("added");
     world.send_end(producer, Commit, true);
     world.persist();
@@ -207,7 +211,7 @@ fn markers_of_a_partition_that_moved_away_are_forgotten() {
 }
 
 #[test]
-fn a_request_without_any_pending_state_survives_a_reload_of_odd_records() {
+fn load_rejects_bad_values_and_skips_unknown_key_types() {
     let mut world = World::v2();
     let key = records::encode_key(ID);
     world.txn.load(world.now, 0, 9);
@@ -215,7 +219,10 @@ fn a_request_without_any_pending_state_survives_a_reload_of_odd_records() {
     let damaged = Bytes::from_static(&[0, 1, 1]);
     assert!(world.txn.load_record(0, &key, Some(&newer)).is_err());
     assert!(world.txn.load_record(0, &key, Some(&damaged)).is_err());
-    assert!(world.txn.load_record(0, &damaged, Some(&newer)).is_ok(), "a kind to come is skipped");
+    assert!(
+        world.txn.load_record(0, &damaged, Some(&newer)).is_ok(),
+        "an unknown key type is skipped"
+    );
     world.txn.loaded(world.now, 0);
     assert_eq!(world.init(), Ok((1000, 0)));
 }

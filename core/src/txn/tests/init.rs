@@ -1,28 +1,28 @@
-//! InitProducerId, row by row.
+//! Tests each row of the InitProducerId tables.
 
 use super::*;
 use Decision::{Abort, Commit};
 use TxnError::{ConcurrentTransactions, ProducerFenced};
 
 #[test]
-fn an_id_counts_its_epochs_and_a_producer_may_bump_its_own() {
+fn init_bumps_epoch_and_recognises_retry() {
     let mut world = World::v2();
     assert_eq!(world.init(), Ok((1000, 0)));
     assert_eq!(world.init(), Ok((1000, 1)));
     assert_eq!(world.init_with(Some((1000, 1))), Ok((1000, 2)), "bump");
-    assert_eq!(world.init_with(Some((1000, 1))), Ok((1000, 2)), "the same again");
+    assert_eq!(world.init_with(Some((1000, 1))), Ok((1000, 2)), "retry");
     assert_eq!(world.init_with(Some((1000, 0))), Err(ProducerFenced));
     assert_eq!(world.init_with(Some((7, 2))), Err(ProducerFenced));
 }
 
 #[test]
-fn a_producer_of_an_unknown_id_gets_a_new_identity() {
+fn unknown_transactional_id_gets_new_producer_id() {
     let mut world = World::v2();
     assert_eq!(world.init_with(Some((7, 3))), Ok((1000, 0)));
 }
 
 #[test]
-fn a_request_is_refused_in_the_order_of_the_table() {
+fn invalid_init_requests_are_rejected() {
     let mut world = World::v2();
     let refused = |world: &mut World, change: &dyn Fn(&mut InitProducerId)| {
         let to = world.request();
@@ -51,7 +51,7 @@ fn a_request_is_refused_in_the_order_of_the_table() {
 }
 
 #[test]
-fn loading_and_not_owned_are_told_apart() {
+fn load_in_progress_is_distinguished_from_not_coordinator() {
     let mut world = World::v2();
     world.txn.load(world.now, 0, 1);
     assert_eq!(world.init(), Err(TxnError::LoadInProgress));
@@ -61,19 +61,23 @@ fn loading_and_not_owned_are_told_apart() {
 }
 
 #[test]
-fn an_open_transaction_is_aborted_first_and_two_epochs_pass() {
+fn init_aborts_open_transaction_and_bumps_epoch_twice() {
     for (level, partitions) in [(0, 0), (1, 0), (2, 2)] {
         let mut world = World::new(TxnConfig { transaction_version: level, ..test_config() });
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         world.add(producer, &[0]).expect("added");
         let first = world.send_init(None, 60_000);
-        assert_eq!(world.reply_to(TxnReplyTo::Client(first)), None, "not before it is durable");
+        assert_eq!(
+            world.reply_to(TxnReplyTo::Client(first)),
+            None,
+            "no response before the abort is durable"
+        );
         world.persist();
         assert_eq!(
             world.reply_to(TxnReplyTo::Client(first)),
             Some(TxnReply::InitProducerId(Err(ConcurrentTransactions)))
         );
-        assert_eq!(world.init(), Err(ConcurrentTransactions), "markers are out");
+        assert_eq!(world.init(), Err(ConcurrentTransactions), "markers are in flight");
         world.settle();
         let (_, marker) = world.written.last().expect("a marker");
         assert_eq!((marker.producer_epoch, marker.decision), (1, Abort));
@@ -83,42 +87,42 @@ fn an_open_transaction_is_aborted_first_and_two_epochs_pass() {
 }
 
 #[test]
-fn the_last_epoch_of_an_empty_id_makes_it_change_its_producer_id() {
+fn exhausted_epoch_rotates_producer_id_on_init() {
     let mut world = World::v2();
-    world.init().expect("a producer");
+    world.init().expect("init succeeds");
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     assert_eq!(world.init(), Ok((1001, 0)));
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     assert_eq!(world.init_with(Some((1001, 32_766))), Ok((1002, 0)));
     for _ in 0..2 {
         let again = world.init_with(Some((1001, 32_766)));
-        assert_eq!(again, Ok((1002, 0)), "the same again, however often");
+        assert_eq!(again, Ok((1002, 0)), "every retry gets the same response");
         world.crash();
     }
     assert_eq!(world.init_with(Some((1001, 32_765))), Err(ProducerFenced));
-    assert_eq!(world.init_with(Some((7, 32_766))), Err(ProducerFenced), "a stranger");
-    assert_eq!(world.init(), Ok((1002, 1)), "somebody else");
+    assert_eq!(world.init_with(Some((7, 32_766))), Err(ProducerFenced), "unrelated producer id");
+    assert_eq!(world.init(), Ok((1002, 1)), "new producer instance");
     assert_eq!(world.init_with(Some((1001, 32_766))), Err(ProducerFenced));
 }
 
 #[test]
-fn a_repeat_of_a_bump_is_recognized_after_a_crash() {
+fn epoch_bump_retry_is_recognised_after_crash() {
     let mut world = World::v2();
-    let (pid, _) = world.init().expect("a producer");
-    assert_eq!(world.init_with(Some((pid, 0))), Ok((pid, 1)), "the answer is lost");
+    let (pid, _) = world.init().expect("init succeeds");
+    assert_eq!(world.init_with(Some((pid, 0))), Ok((pid, 1)), "first attempt, response lost");
     world.crash();
-    assert_eq!(world.init_with(Some((pid, 0))), Ok((pid, 1)), "the same again");
+    assert_eq!(world.init_with(Some((pid, 0))), Ok((pid, 1)), "retry");
     world.add((pid, 1), &[0]).expect("added");
-    assert_eq!(world.end((pid, 1), Commit), Ok((pid, 2)), "the answer is lost");
+    assert_eq!(world.end((pid, 1), Commit), Ok((pid, 2)), "first attempt, response lost");
     world.crash();
     assert_eq!(world.init_with(Some((pid, 1))), Ok((pid, 2)));
     assert_eq!(world.init_with(Some((pid, 0))), Err(ProducerFenced));
 }
 
 #[test]
-fn at_level_0_a_repeat_of_a_bump_is_forgotten_by_a_crash_for_its_records_have_no_room() {
+fn epoch_bump_retry_is_fenced_after_crash_at_transaction_version_0() {
     let mut world = World::new(TxnConfig { transaction_version: 0, ..test_config() });
-    let (pid, _) = world.init().expect("a producer");
+    let (pid, _) = world.init().expect("init succeeds");
     assert_eq!(world.init_with(Some((pid, 0))), Ok((pid, 1)));
     assert_eq!(world.init_with(Some((pid, 0))), Ok((pid, 1)));
     world.crash();
@@ -126,9 +130,9 @@ fn at_level_0_a_repeat_of_a_bump_is_forgotten_by_a_crash_for_its_records_have_no
 }
 
 #[test]
-fn the_commit_after_a_timeout_is_fenced_after_a_crash_too() {
+fn commit_after_timeout_is_fenced_across_crashes() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0]).expect("added");
     world.pass(60_001);
     world.pass(500);
@@ -142,29 +146,33 @@ fn the_commit_after_a_timeout_is_fenced_after_a_crash_too() {
         world.crash();
     }
     let again = world.init_with(Some(producer));
-    assert_eq!(again, Ok((producer.0, 1)), "it goes on under the epoch that the abort gave it");
+    assert_eq!(
+        again,
+        Ok((producer.0, 1)),
+        "the producer resumes with the epoch bumped by the abort"
+    );
 }
 
 #[test]
-fn a_fence_at_the_last_epoch_ends_the_transaction_and_the_producer_id() {
+fn fence_at_exhausted_epoch_aborts_and_rotates_producer_id() {
     let mut world = World::v2();
-    let (pid, _) = world.init().expect("a producer");
+    let (pid, _) = world.init().expect("init succeeds");
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     world.add((pid, 32_766), &[0]).expect("added");
     assert_eq!(world.init(), Err(ConcurrentTransactions));
     let (_, marker) = world.written.last().expect("a marker");
     assert_eq!((marker.producer_id, marker.producer_epoch), (pid, i16::MAX));
     assert_eq!(world.producer(), (1001, 0));
-    assert_eq!(world.end((pid, 32_766), Abort), Ok((1001, 0)), "it looks like a repeat");
+    assert_eq!(world.end((pid, 32_766), Abort), Ok((1001, 0)), "treated as a retry");
     assert_eq!(world.end((pid, 32_766), Commit), Err(TxnError::InvalidTxnState));
     assert_eq!(world.init(), Ok((1001, 1)));
     assert_eq!(world.end((pid, 32_766), Abort), Err(TxnError::InvalidProducerIdMapping));
 }
 
 #[test]
-fn an_instance_from_before_the_producer_id_changed_does_not_abort_what_is_open() {
+fn stale_instance_cannot_abort_after_producer_id_rotation() {
     let mut world = World::v2();
-    let (pid, _) = world.init().expect("a producer");
+    let (pid, _) = world.init().expect("init succeeds");
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     let producer = world.init().expect("the next producer id");
     assert_eq!(producer, (1001, 0));
@@ -173,14 +181,18 @@ fn an_instance_from_before_the_producer_id_changed_does_not_abort_what_is_open()
         assert_eq!(world.init_with(Some(old)), Err(ProducerFenced));
         assert_eq!(world.state(), TxnState::Ongoing);
     }
-    assert_eq!(world.init_with(Some((pid, 32_766))), Err(ConcurrentTransactions), "its owner");
+    assert_eq!(
+        world.init_with(Some((pid, 32_766))),
+        Err(ConcurrentTransactions),
+        "retry by the owner"
+    );
     assert_eq!(world.state(), TxnState::CompleteAbort);
 }
 
 #[test]
-fn a_classic_fence_at_the_last_epoch_rotates_at_the_next_init() {
+fn classic_fence_at_exhausted_epoch_rotates_on_next_init() {
     let mut world = World::new(TxnConfig { transaction_version: 1, ..test_config() });
-    let (pid, _) = world.init().expect("a producer");
+    let (pid, _) = world.init().expect("init succeeds");
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     world.add((pid, 32_766), &[0]).expect("added");
     assert_eq!(world.init(), Err(ConcurrentTransactions));
@@ -189,7 +201,7 @@ fn a_classic_fence_at_the_last_epoch_rotates_at_the_next_init() {
 }
 
 #[test]
-fn without_a_block_of_producer_ids_the_client_is_put_off() {
+fn init_without_producer_id_block_returns_retriable_error() {
     let mut txn = TxnCoordinator::new(test_config());
     let request = InitProducerId { transactional_id: None, timeout_ms: 0, ..plain_init() };
     txn.init_producer_id(Now::default(), RequestId(1), request);

@@ -1,5 +1,5 @@
-//! A tiny world around the coordinator: a log that persists when told to, leaders that answer
-//! markers when told to, and crashes in between.
+//! A test harness for the coordinator. Tests control when appends are persisted, when markers are
+//! acknowledged and when the node crashes.
 
 mod crash;
 mod deleted_topics;
@@ -24,7 +24,7 @@ use super::*;
 use crate::error::ErrorCode;
 use crate::types::Decision;
 
-/// The wall clock at the beginning of every world.
+/// The wall-clock time at the start of every test.
 const EPOCH_MS: i64 = 1_700_000_000_000;
 /// The id most tests use.
 const ID: &str = "x";
@@ -37,7 +37,7 @@ fn test_config() -> TxnConfig {
     TxnConfig { partitions: 1, abort_sweep_ms: 500, expiry_sweep_ms: 500, ..TxnConfig::default() }
 }
 
-/// InitProducerId of a new instance of the id.
+/// Returns the InitProducerId request of a new producer instance.
 fn plain_init() -> InitProducerId {
     InitProducerId {
         transactional_id: Some(Arc::from(ID)),
@@ -91,13 +91,13 @@ impl World {
     fn load(&mut self) {
         self.txn.load(self.now, 0, self.coordinator_epoch);
         for (key, value) in &self.log {
-            self.txn.load_record(0, key, value.as_ref()).expect("our own record");
+            self.txn.load_record(0, key, value.as_ref()).expect("record decodes");
         }
         self.txn.loaded(self.now, 0);
         self.drain();
     }
 
-    /// The node dies; what was not persisted is lost, and a new one reads the log.
+    /// Crashes the node, losing all unpersisted state, and reloads the log.
     fn crash(&mut self) {
         self.txn = TxnCoordinator::new(self.txn.config().clone());
         self.appends.clear();
@@ -135,7 +135,7 @@ impl World {
     }
 
     fn fail_append(&mut self, error: LogAppendError) {
-        let (id, _) = self.appends.pop_front().expect("an append is under way");
+        let (id, _) = self.appends.pop_front().expect("an append is in flight");
         self.txn.appended(self.now, id, Err(error));
         self.drain();
     }
@@ -149,7 +149,7 @@ impl World {
     }
 
     fn fail_marker(&mut self, error: ErrorCode) {
-        let (token, ..) = self.markers.pop_front().expect("a marker is under way");
+        let (token, ..) = self.markers.pop_front().expect("a marker is in flight");
         self.txn.marker_done(self.now, token, Err(error));
         self.drain();
     }
@@ -160,7 +160,7 @@ impl World {
 
     fn pass(&mut self, ms: u64) {
         self.now.at = self.now.at.after_ms(ms);
-        self.now.wall_ms += i64::try_from(ms).expect("a short time");
+        self.now.wall_ms += i64::try_from(ms).expect("duration fits in i64");
         self.txn.tick(self.now);
         self.drain();
     }
@@ -196,7 +196,7 @@ impl World {
     fn init_reply(&self, to: RequestId) -> Result<Initialized, TxnError> {
         match self.reply_to(TxnReplyTo::Client(to)) {
             Some(TxnReply::InitProducerId(answer)) => answer,
-            other => panic!("not an answer to InitProducerId: {other:?}"),
+            other => panic!("expected an InitProducerId response, got {other:?}"),
         }
     }
 
@@ -227,7 +227,7 @@ impl World {
         self.settle();
         match self.reply_to(to) {
             Some(TxnReply::AddPartitions(answer)) => answer,
-            other => panic!("not an answer to AddPartitionsToTxn: {other:?}"),
+            other => panic!("expected an AddPartitionsToTxn response, got {other:?}"),
         }
     }
 
@@ -242,7 +242,7 @@ impl World {
         match self.reply_to(TxnReplyTo::Client(to)) {
             Some(TxnReply::EndTxn(answer)) => Some(answer),
             None => None,
-            other => panic!("not an answer to EndTxn: {other:?}"),
+            other => panic!("expected an EndTxn response, got {other:?}"),
         }
     }
 
@@ -254,7 +254,7 @@ impl World {
     ) -> Result<(i64, i16), TxnError> {
         let to = self.send_end(producer, decision, v5);
         self.settle();
-        self.end_reply(to).expect("an answer to EndTxn")
+        self.end_reply(to).expect("EndTxn got a response")
     }
 
     fn end(&mut self, producer: (i64, i16), decision: Decision) -> Result<(i64, i16), TxnError> {
@@ -274,7 +274,7 @@ impl World {
         (description.producer_id, description.producer_epoch)
     }
 
-    /// Puts metadata in force, and in the log, without the road to it.
+    /// Sets the metadata directly, in memory and in the log, without going through transitions.
     fn preset(&mut self, change: impl FnOnce(&mut Metadata)) {
         let shard = self.txn.shards.get_mut(&0).expect("loaded");
         let mut metadata = shard.get(ID).expect("the id is known").metadata.clone();
@@ -284,22 +284,23 @@ impl World {
         shard.put(self.now, &Arc::from(ID), metadata);
     }
 
-    /// What the log says is in force, by id.
+    /// Returns the metadata of each id as replayed from the log.
     fn replayed(&self) -> BTreeMap<Arc<str>, Metadata> {
         let mut replayed = BTreeMap::new();
         for (key, value) in &self.log {
-            let id = decode_key(key).expect("our own key");
+            let id = decode_key(key).expect("key decodes");
             match value {
                 None => replayed.remove(&id),
                 Some(value) => {
-                    replayed.insert(id, records::decode_value(value).expect("our own value"))
+                    replayed.insert(id, records::decode_value(value).expect("value decodes"))
                 }
             };
         }
         replayed
     }
 
-    /// What is in force in memory, as far as the log can tell: version 0 of a value has no tags.
+    /// Returns the in-memory metadata, with the tagged fields cleared for ids whose last record is
+    /// version 0.
     fn in_force(&self) -> BTreeMap<Arc<str>, Metadata> {
         let written = |id: &str| {
             let key = records::encode_key(id);

@@ -1,4 +1,4 @@
-//! Any requests, timeouts, failures and crashes, in any order.
+//! Property test with arbitrary sequences of requests, timeouts, failures and crashes.
 
 use proptest::prelude::*;
 
@@ -31,7 +31,7 @@ enum Act {
     Crash,
     Level(i16),
     LastEpoch,
-    /// The topic of all partitions is created again.
+    /// Recreates the topic that all partitions belong to.
     Recreate,
 }
 
@@ -108,7 +108,8 @@ fn perform(world: &mut World, act: Act) {
         Act::Level(level) => world.txn.set_transaction_version(level),
         Act::LastEpoch => {
             let idle = world.txn.shards[&0].get(ID).is_some_and(|entry| entry.pending.is_none());
-            // What is on its way would come behind it in the log, and be older.
+            // An in-flight append would be written after the preset record and overwrite it with
+            // older state.
             let idle = idle && world.appends.is_empty();
             if idle && !world.state().is_prepared() && epoch < 32_760 {
                 world.preset(|metadata| match metadata.is_kept() {
@@ -120,7 +121,7 @@ fn perform(world: &mut World, act: Act) {
     }
 }
 
-/// What must hold of the log whatever was done.
+/// Checks the invariants that the log must satisfy after any sequence of actions.
 fn check_log(log: &Records) {
     let mut last: Option<Metadata> = None;
     for (_, value) in log {
@@ -128,8 +129,8 @@ fn check_log(log: &Records) {
             last = None;
             continue;
         };
-        let next = records::decode_value(value).expect("our own value");
-        // Written once more, without the partitions of a topic that is gone.
+        let next = records::decode_value(value).expect("value decodes");
+        // Detects a rewrite that only removes the partitions of a deleted topic.
         let is_again = |last: &Metadata| {
             let what =
                 |of: &Metadata| (of.state, of.client(), of.producer_epoch, of.last_update_ms);
@@ -137,14 +138,17 @@ fn check_log(log: &Records) {
         };
         if let Some(last) = last.as_ref().filter(|last| !is_again(last)) {
             if next.producer_id == last.producer_id {
-                assert!(next.producer_epoch >= last.producer_epoch, "an epoch went back");
+                assert!(next.producer_epoch >= last.producer_epoch, "producer epoch decreased");
             } else {
-                assert!(next.producer_id > last.producer_id, "a producer id came back");
+                assert!(next.producer_id > last.producer_id, "producer id was reused");
                 assert!(next.producer_epoch == 0 || last.is_kept());
             }
             if last.is_kept() && next.is_kept() {
-                assert!(next.client() > last.client(), "an owner was not fenced");
-                assert!(next.partitions.is_subset(&last.partitions), "what is kept does not grow");
+                assert!(next.client() > last.client(), "previous owner was not fenced");
+                assert!(
+                    next.partitions.is_subset(&last.partitions),
+                    "a kept transaction gained partitions"
+                );
             }
             if last.is_kept() && next.state.expires() {
                 assert_eq!((next.producer_id, next.producer_epoch), last.client());
@@ -152,7 +156,7 @@ fn check_log(log: &Records) {
             match last.state {
                 TxnState::PrepareCommit => assert_eq!(next.state, TxnState::CompleteCommit),
                 TxnState::PrepareAbort => assert_eq!(next.state, TxnState::CompleteAbort),
-                // Here the test's own preset may repeat a state.
+                // The test's `preset` may repeat a state.
                 _ => assert!(
                     next.state == last.state
                         || next.state.legal_predecessors().contains(&last.state),
@@ -170,7 +174,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn memory_is_what_the_log_says_and_decisions_stand(
+    fn memory_matches_log_and_decisions_are_final(
         acts in proptest::collection::vec(act(), 1..80),
     ) {
         let mut world = World::new(TxnConfig { two_phase_commit: true, ..test_config() });
@@ -182,12 +186,13 @@ proptest! {
             });
             prop_assert!(only_open_ones_are_kept);
         }
-        // Nobody will decide what waits for a decision: an administrator gives up on it.
+        // No external coordinator will end a two-phase transaction, so abort it as an administrator
+        // would.
         world.settle();
         if world.txn.shards[&0].get(ID).is_some_and(|entry| entry.metadata.is_two_phase()) {
             world.send_init(None, 60_000);
         }
-        // Faults stop: whatever is open ends within its timeout and one sweep.
+        // Without further faults, every open transaction ends within its timeout plus one sweep.
         for _ in 0..4 {
             world.settle();
             world.pass(61_000);
@@ -200,8 +205,8 @@ proptest! {
         prop_assert!(shard.entries().all(|(_, entry)| entry.metadata.state.expires()));
         prop_assert!(world.txn.appends.is_empty() && world.txn.markers.is_empty());
         prop_assert!(world.txn.timers.is_empty());
-        prop_assert!(world.init().is_ok(), "everyone can work again");
-        // Every request was answered once.
+        prop_assert!(world.init().is_ok(), "a new producer can initialise");
+        // No request got more than one response.
         let answered: BTreeSet<_> = world.replies.iter().map(|(to, _)| *to).collect();
         prop_assert_eq!(answered.len(), world.replies.len());
     }

@@ -1,4 +1,4 @@
-//! Every way of preparing a transition, from every state: legal by the table, or a panic.
+//! Tests every `prepare_*` method from every state: the transition is either legal or panics.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -9,7 +9,7 @@ use TxnState::{
     PrepareEpochFence,
 };
 
-/// The owner keeps its producer id, at the next epoch.
+/// No next producer id: the owner keeps its id and gets the next epoch.
 const NONE: (i64, i16) = (-1, -1);
 
 type Prepare = fn(&Metadata) -> Metadata;
@@ -19,7 +19,7 @@ fn from(state: TxnState) -> Metadata {
 }
 
 #[test]
-fn preparing_from_an_illegal_state_is_a_broken_invariant() {
+fn preparing_from_illegal_state_panics() {
     let table: [(&str, Prepare, &[TxnState]); 9] = [
         (
             "init",
@@ -34,7 +34,8 @@ fn preparing_from_an_illegal_state_is_a_broken_invariant() {
         (
             "keep",
             |m| m.prepare_keep((1, 6), 60_000, EPOCH_MS),
-            // From where none is open nothing asks for it; the table of states has no other name.
+            // This is only called from Ongoing, but the state table does not distinguish it from an
+            // add.
             &[Empty, Ongoing, CompleteCommit, CompleteAbort],
         ),
         ("classic commit", |m| m.prepare_end_classic(Commit, EPOCH_MS), &[Ongoing]),
@@ -67,7 +68,7 @@ fn preparing_from_an_illegal_state_is_a_broken_invariant() {
 }
 
 #[test]
-fn what_was_not_prepared_from_here_cannot_be_completed() {
+fn completing_invalid_transition_panics() {
     let ongoing = from(Ongoing);
     for state in [Dead, PrepareEpochFence] {
         let never_stored = Metadata { state, ..from(Empty) };
@@ -82,7 +83,7 @@ fn what_was_not_prepared_from_here_cannot_be_completed() {
 }
 
 #[test]
-fn initialising_in_every_state() {
+fn init_producer_id_result_in_every_state() {
     for (state, wanted) in [
         (Empty, Ok((1000, 1))),
         (Ongoing, Err(TxnError::ConcurrentTransactions)),
@@ -92,13 +93,13 @@ fn initialising_in_every_state() {
         (CompleteAbort, Ok((1000, 1))),
     ] {
         let mut world = World::v2();
-        world.init().expect("a producer");
+        world.init().expect("init succeeds");
         world.preset(|metadata| metadata.state = state);
         assert_eq!(world.init(), wanted, "{state:?}");
         let after = if state == Ongoing { CompleteAbort } else { world.state() };
         assert_eq!(world.state(), after);
         if state.is_prepared() {
-            // Row 2 comes before row 3: a stranger is fenced in every state.
+            // Row 2 is checked before row 3, so an unrelated producer id is fenced in every state.
             assert_eq!(world.state(), state);
         }
         assert_eq!(world.init_with(Some((7, 0))), Err(TxnError::ProducerFenced), "{state:?}");

@@ -1,4 +1,4 @@
-//! Two-phase commit (KIP-939): transactions that wait for a decision from outside.
+//! Tests two-phase commit (KIP-939), in which an external coordinator decides the transaction.
 
 use super::*;
 use Decision::{Abort, Commit};
@@ -19,15 +19,16 @@ impl World {
         self.init_reply(to)
     }
 
-    /// A new instance that keeps what is open: who it is, and what it found.
+    /// Initialises a new instance with `keep_prepared`. Returns its producer id and epoch, and
+    /// those of the kept transaction.
     fn keep(&mut self) -> (Producer, Option<Producer>) {
         let given = self.init_two_phase(true).expect("kept");
         ((given.producer_id, given.producer_epoch), given.ongoing)
     }
 
-    /// An instance with an open transaction over partitions 0 and 1.
+    /// Initialises an instance and opens a transaction on partitions 0 and 1.
     fn prepared(&mut self) -> Producer {
-        let given = self.init_two_phase(true).expect("a producer");
+        let given = self.init_two_phase(true).expect("init succeeds");
         let producer = (given.producer_id, given.producer_epoch);
         self.add(producer, &[0, 1]).expect("added");
         producer
@@ -40,7 +41,7 @@ impl World {
         self.drain();
         match self.reply_to(to) {
             Some(TxnReply::Verify(results)) => results[0].1,
-            other => panic!("not an answer to a verification: {other:?}"),
+            other => panic!("expected a verification response, got {other:?}"),
         }
     }
 
@@ -52,7 +53,7 @@ impl World {
 type Producer = (i64, i16);
 
 #[test]
-fn a_new_instance_ends_what_the_old_one_prepared_with_either_outcome_also_after_crashes() {
+fn new_instance_ends_prepared_transaction_across_crashes() {
     for decision in [Commit, Abort] {
         for crash in [false, true] {
             let mut world = world();
@@ -76,7 +77,7 @@ fn a_new_instance_ends_what_the_old_one_prepared_with_either_outcome_also_after_
             }));
             assert_eq!(world.written.len(), 2);
             step(&mut world);
-            assert_eq!(world.end(new, decision), Ok((old.0, 2)), "the answer was lost");
+            assert_eq!(world.end(new, decision), Ok((old.0, 2)), "retry after a lost response");
             assert_eq!(world.end(old, decision), Err(ProducerFenced));
             world.add((old.0, 2), &[0]).expect("the next transaction");
             assert_eq!(world.end(new, decision), Err(ProducerFenced));
@@ -85,7 +86,7 @@ fn a_new_instance_ends_what_the_old_one_prepared_with_either_outcome_also_after_
 }
 
 #[test]
-fn every_keeping_instance_fences_the_one_before_and_finds_the_same_transaction() {
+fn keep_prepared_fences_previous_instance_and_returns_same_transaction() {
     let mut world = world();
     let old = world.prepared();
     let mut before = old;
@@ -101,40 +102,40 @@ fn every_keeping_instance_fences_the_one_before_and_finds_the_same_transaction()
     }
     assert_eq!(world.end(before, Commit), Ok((old.0, 5)));
     let (_, marker) = world.written[0];
-    assert_eq!(marker.producer_epoch, 1, "the records' epoch and one more");
+    assert_eq!(marker.producer_epoch, 1, "the marker epoch is one above that of the records");
 }
 
 #[test]
-fn what_is_kept_can_be_ended_and_nothing_else() {
+fn kept_transaction_can_only_be_ended() {
     let mut world = world();
     let old = world.prepared();
     let (new, _) = world.keep();
     assert_eq!(world.add(new, &[2]), Err(InvalidTxnState));
-    assert_eq!(world.add(new, &[0]), Err(InvalidTxnState), "not even what it has");
+    assert_eq!(world.add(new, &[0]), Err(InvalidTxnState), "even for a partition already added");
     assert_eq!(world.verify(new, 0), Err(InvalidTxnState));
-    assert_eq!(world.end_as(new, Commit, false), Err(ProducerFenced), "EndTxn v5 alone");
+    assert_eq!(world.end_as(new, Commit, false), Err(ProducerFenced), "EndTxn v5 is required");
     assert_eq!(world.add((old.0 + 1, 0), &[0]), Err(InvalidProducerIdMapping));
     assert_eq!(world.end(new, Commit), Ok((old.0, 2)));
 }
 
 #[test]
-fn where_nothing_is_open_a_keeping_instance_begins_anew() {
+fn keep_prepared_without_open_transaction_initialises_normally() {
     let mut world = world();
     let (first, ongoing) = world.keep();
     assert_eq!((first, ongoing), ((1000, 0), None));
     world.add(first, &[0]).expect("added");
     let to = world.send_end(first, Commit, true);
     world.persist();
-    assert!(world.end_reply(to).expect("an answer").is_ok());
+    assert!(world.end_reply(to).expect("EndTxn got a response").is_ok());
     let early = world.send_init_as(InitProducerId { keep_prepared: true, ..plain_init() });
-    assert_eq!(world.init_reply(early), Err(ConcurrentTransactions), "markers are out");
+    assert_eq!(world.init_reply(early), Err(ConcurrentTransactions), "markers are in flight");
     world.settle();
-    assert_eq!(world.keep(), ((1000, 2), None), "it was ended, so there is nothing to end");
+    assert_eq!(world.keep(), ((1000, 2), None), "the transaction has already ended");
     assert_eq!(world.state(), TxnState::Empty);
 }
 
 #[test]
-fn a_transaction_that_waits_for_a_decision_never_times_out() {
+fn two_phase_transaction_never_times_out() {
     let mut world = world();
     world.prepared();
     let described = world.txn.describe(ID).expect("known");
@@ -149,15 +150,23 @@ fn a_transaction_that_waits_for_a_decision_never_times_out() {
     let older = |ms| ListFilters { duration_ms: Some(ms), ..ListFilters::default() };
     let found =
         |ms| world.txn.list(world.now.wall_ms, &older(ms)).expect("a list").transactions.len();
-    assert_eq!((found(2_999_999_999), found(3_000_000_000)), (1, 0), "its age is told");
+    assert_eq!(
+        (found(2_999_999_999), found(3_000_000_000)),
+        (1, 0),
+        "the duration filter uses its age"
+    );
     world.keep();
-    assert_eq!(world.txn.describe(ID).expect("known").start_ms, EPOCH_MS, "it grows on");
+    assert_eq!(
+        world.txn.describe(ID).expect("known").start_ms,
+        EPOCH_MS,
+        "the start time is unchanged"
+    );
 }
 
 #[test]
-fn an_instance_of_two_phases_lifts_the_timeout_of_what_it_keeps_and_none_sets_one() {
+fn keep_prepared_can_remove_timeout_but_not_add_one() {
     let mut world = world();
-    let old = world.init().expect("a producer");
+    let old = world.init().expect("init succeeds");
     world.add(old, &[0]).expect("added");
     let keep_plainly = InitProducerId { keep_prepared: true, timeout_ms: 7, ..plain_init() };
     world.send_init_as(keep_plainly.clone());
@@ -173,9 +182,9 @@ fn an_instance_of_two_phases_lifts_the_timeout_of_what_it_keeps_and_none_sets_on
 }
 
 #[test]
-fn a_kept_transaction_with_a_timeout_is_aborted_by_it_and_its_owner_is_told_so() {
+fn kept_transaction_with_timeout_is_aborted_and_owner_fenced() {
     let mut world = world();
-    let old = world.init().expect("a producer");
+    let old = world.init().expect("init succeeds");
     world.add(old, &[0]).expect("added");
     let to = world.send_init_as(InitProducerId { keep_prepared: true, ..plain_init() });
     world.settle();
@@ -193,7 +202,7 @@ fn a_kept_transaction_with_a_timeout_is_aborted_by_it_and_its_owner_is_told_so()
 }
 
 #[test]
-fn an_instance_that_keeps_nothing_aborts_what_is_kept() {
+fn init_without_keep_prepared_aborts_kept_transaction() {
     for level in [0, 1, 2] {
         let mut world = world();
         let old = world.prepared();
@@ -210,24 +219,29 @@ fn an_instance_that_keeps_nothing_aborts_what_is_kept() {
 }
 
 #[test]
-fn a_fenced_owner_cannot_abort_what_was_prepared_by_going_on() {
+fn fenced_owner_cannot_abort_prepared_transaction_by_resuming() {
     let mut world = world();
     let old = world.prepared();
     let (new, _) = world.keep();
     assert_eq!(world.init_with(Some(old)), Err(ProducerFenced));
     assert_eq!(world.state(), TxnState::Ongoing);
     assert_eq!(world.end(new, Commit), Ok((old.0, 2)));
-    // Also where it was not kept: one instance bumped its epoch, and the next one prepared.
+    // The same holds for a transaction that was not kept but opened after an epoch bump.
     world.add((old.0, 2), &[0]).expect("added");
     assert_eq!(world.init_with(Some(new)), Err(ProducerFenced));
     assert_eq!(world.state(), TxnState::Ongoing);
-    assert_eq!(world.init_with(Some((old.0, 2))), Err(ConcurrentTransactions), "itself it may");
+    assert_eq!(
+        world.init_with(Some((old.0, 2))),
+        Err(ConcurrentTransactions),
+        "the owner may abort"
+    );
     assert_eq!(world.state(), TxnState::CompleteAbort);
 }
 
 #[test]
-fn an_exhausted_epoch_goes_over_to_another_producer_id_while_it_is_kept() {
-    // The records' epoch, how often it is kept, and who owns it then.
+fn exhausted_epoch_rotates_producer_id_of_kept_transaction() {
+    // Columns: the records' epoch, the number of keeps, the resulting owner, the marker epoch, and
+    // the producer after EndTxn.
     for (epoch, keeps, owner, marker_epoch, after) in [
         (32_765, 1, (1000, 32_766), 32_766, (1001, 0)),
         (32_765, 2, (1001, 0), 32_766, (1001, 1)),
@@ -236,7 +250,7 @@ fn an_exhausted_epoch_goes_over_to_another_producer_id_while_it_is_kept() {
     ] {
         for decision in [Commit, Abort] {
             let mut world = world();
-            world.init_two_phase(true).expect("a producer");
+            world.init_two_phase(true).expect("init succeeds");
             world.preset(|metadata| metadata.producer_epoch = epoch);
             let old = (1000, epoch);
             world.add(old, &[0, 1]).expect("added");
@@ -255,7 +269,7 @@ fn an_exhausted_epoch_goes_over_to_another_producer_id_while_it_is_kept() {
             let (_, marker) = world.written[0];
             assert_eq!((marker.producer_id, marker.producer_epoch), (1000, marker_epoch));
             for _ in 0..2 {
-                assert_eq!(world.end(owner, decision), Ok(after), "the answer was lost");
+                assert_eq!(world.end(owner, decision), Ok(after), "retry after a lost response");
                 world.crash_but_keep_ids();
             }
             assert!(world.end(old, decision).is_err());
@@ -266,8 +280,8 @@ fn an_exhausted_epoch_goes_over_to_another_producer_id_while_it_is_kept() {
 }
 
 impl World {
-    /// As [`crash`](World::crash), and the next block of producer ids goes on where the last was
-    /// used up to, so that a test can name them.
+    /// Like [`crash`](World::crash), but the next block starts right after the last used producer
+    /// id, so that tests can predict the ids.
     fn crash_but_keep_ids(&mut self) {
         let used = self.replayed().values().map(|m| m.producer_id.max(m.next_producer_id)).max();
         self.next_producer_id = used.expect("a producer id") + 1;
@@ -276,21 +290,21 @@ impl World {
 }
 
 #[test]
-fn the_last_epoch_of_an_owner_that_got_another_producer_id_ends_it_too() {
+fn exhausted_owner_epoch_rotates_producer_id_again() {
     let mut world = world();
-    world.init_two_phase(true).expect("a producer");
+    world.init_two_phase(true).expect("init succeeds");
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     world.add((1000, 32_766), &[0]).expect("added");
     assert_eq!(world.keep().0, (1001, 0));
     world.preset(|metadata| metadata.next_producer_epoch = 32_766);
     assert_eq!(world.end((1001, 32_766), Commit), Ok((1002, 0)));
-    assert_eq!(world.end((1001, 32_766), Commit), Ok((1002, 0)), "the answer was lost");
+    assert_eq!(world.end((1001, 32_766), Commit), Ok((1002, 0)), "retry after a lost response");
     assert_eq!(world.end((1001, 32_766), Abort), Err(InvalidTxnState));
     assert_eq!(world.end((1000, 32_766), Commit), Err(InvalidProducerIdMapping));
 }
 
 #[test]
-fn keeping_needs_level_2_and_what_was_kept_before_ends_at_every_level() {
+fn keep_prepared_requires_tv2_but_kept_transaction_ends_after_downgrade() {
     for level in [0, 1] {
         for decision in [Commit, Abort] {
             let mut world = world();
@@ -307,7 +321,7 @@ fn keeping_needs_level_2_and_what_was_kept_before_ends_at_every_level() {
 }
 
 #[test]
-fn until_the_record_is_durable_the_old_owner_is_the_owner() {
+fn previous_owner_remains_until_keep_is_durable() {
     let mut world = world();
     let old = world.prepared();
     let keep = InitProducerId { enable_2pc: true, keep_prepared: true, ..plain_init() };
@@ -323,7 +337,7 @@ fn until_the_record_is_durable_the_old_owner_is_the_owner() {
 }
 
 #[test]
-fn initialising_with_keep_in_every_state() {
+fn keep_prepared_result_in_every_state() {
     for (state, wanted) in [
         (TxnState::Empty, Ok(None)),
         (TxnState::Ongoing, Ok(Some((1000, 0)))),
@@ -333,7 +347,7 @@ fn initialising_with_keep_in_every_state() {
         (TxnState::CompleteAbort, Ok(None)),
     ] {
         let mut world = world();
-        world.init().expect("a producer");
+        world.init().expect("init succeeds");
         world.preset(|metadata| metadata.state = state);
         assert_eq!(world.init_two_phase(true).map(|given| given.ongoing), wanted, "{state:?}");
     }

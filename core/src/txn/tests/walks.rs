@@ -1,16 +1,16 @@
-//! Whole transactions: the roads that clients take.
+//! Tests complete transaction lifecycles as clients drive them.
 
 use super::*;
 use Decision::{Abort, Commit};
 use TxnError::{InvalidTxnState, ProducerFenced};
 
 #[test]
-fn a_commit_is_answered_before_its_markers_and_completed_after_the_last() {
+fn commit_responds_before_markers_and_completes_after_them() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0, 1]).expect("added");
     let to = world.send_end(producer, Commit, true);
-    assert_eq!(world.end_reply(to), None, "not before the decision is durable");
+    assert_eq!(world.end_reply(to), None, "no response before the decision is durable");
     assert_eq!(world.state(), TxnState::Ongoing);
     world.persist();
     assert_eq!(world.end_reply(to), Some(Ok((producer.0, 1))));
@@ -19,14 +19,14 @@ fn a_commit_is_answered_before_its_markers_and_completed_after_the_last() {
     let again = world.send_end(producer, Commit, true);
     assert_eq!(world.end_reply(again), Some(Err(TxnError::ConcurrentTransactions)));
     world.write_marker();
-    assert!(world.appends.is_empty(), "one marker is owed still");
+    assert!(world.appends.is_empty(), "one marker is still outstanding");
     assert_eq!(world.txn.describe(ID).expect("known").partitions, [topic(1)]);
     world.write_marker();
     world.persist();
     assert_eq!(world.state(), TxnState::CompleteCommit);
     let (_, marker) = world.written[0];
     assert_eq!((marker.producer_epoch, marker.transaction_version), (1, 2));
-    assert_eq!(world.end(producer, Commit), Ok((producer.0, 1)), "the answer was lost");
+    assert_eq!(world.end(producer, Commit), Ok((producer.0, 1)), "retry after a lost response");
     assert_eq!(world.end(producer, Abort), Err(InvalidTxnState));
     world.add((producer.0, 1), &[0]).expect("the next transaction");
     assert_eq!(world.end(producer, Commit), Err(ProducerFenced));
@@ -35,9 +35,9 @@ fn a_commit_is_answered_before_its_markers_and_completed_after_the_last() {
 }
 
 #[test]
-fn a_classic_end_keeps_the_epoch_and_may_be_repeated() {
+fn classic_end_txn_keeps_epoch_and_is_idempotent() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add_as(producer, &[0], 0).expect("added");
     assert_eq!(world.end_as(producer, Abort, false), Ok(producer));
     let (_, marker) = world.written[0];
@@ -48,9 +48,9 @@ fn a_classic_end_keeps_the_epoch_and_may_be_repeated() {
 }
 
 #[test]
-fn a_transaction_that_never_began_can_be_aborted_by_v5_alone() {
+fn only_end_txn_v5_can_abort_empty_transaction() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     assert_eq!(world.end_as(producer, Commit, false), Err(InvalidTxnState));
     assert_eq!(world.end_as(producer, Abort, false), Err(InvalidTxnState));
     assert_eq!(world.end(producer, Commit), Err(InvalidTxnState));
@@ -58,15 +58,15 @@ fn a_transaction_that_never_began_can_be_aborted_by_v5_alone() {
     assert_eq!(world.state(), TxnState::CompleteAbort);
     assert_eq!(world.end((producer.0, 1), Abort), Ok((producer.0, 2)));
     assert_eq!(world.end_as((producer.0, 2), Abort, false), Ok((producer.0, 2)));
-    assert_eq!(world.written, [], "no marker anywhere");
+    assert_eq!(world.written, [], "no marker was written");
     world.add((producer.0, 2), &[0]).expect("added");
     assert_eq!(world.end((producer.0, 2), Commit), Ok((producer.0, 3)));
 }
 
 #[test]
-fn no_partitions_open_a_transaction_that_ends_without_markers() {
+fn transaction_without_partitions_ends_without_markers() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[]).expect("added");
     assert_eq!(world.state(), TxnState::Ongoing);
     assert_eq!(world.add(producer, &[]), Ok(()));
@@ -75,9 +75,9 @@ fn no_partitions_open_a_transaction_that_ends_without_markers() {
 }
 
 #[test]
-fn the_end_at_the_last_epoch_hands_over_a_new_producer_id() {
+fn end_txn_at_exhausted_epoch_returns_new_producer_id() {
     let mut world = World::v2();
-    let (pid, _) = world.init().expect("a producer");
+    let (pid, _) = world.init().expect("init succeeds");
     world.preset(|metadata| metadata.producer_epoch = 32_766);
     world.add((pid, 32_766), &[0]).expect("added");
     let to = world.send_end((pid, 32_766), Commit, true);
@@ -92,28 +92,36 @@ fn the_end_at_the_last_epoch_hands_over_a_new_producer_id() {
 }
 
 #[test]
-fn a_timed_out_transaction_fences_its_producer() {
+fn transaction_timeout_fences_producer() {
     for level in [1, 2] {
         let mut world = World::new(TxnConfig { transaction_version: level, ..test_config() });
         let to = world.send_init(None, 1_000);
         world.settle();
         assert!(world.reply_to(TxnReplyTo::Client(to)).is_some());
-        assert_eq!(world.txn.abort_sweep_at, None, "nothing is open");
+        assert_eq!(world.txn.abort_sweep_at, None, "no transaction is open");
         let producer = world.producer();
         world.add(producer, &[0]).expect("added");
         world.pass(500);
         world.pass(500);
         world.settle();
-        assert_eq!(world.state(), TxnState::Ongoing, "due, and not overdue");
+        assert_eq!(world.state(), TxnState::Ongoing, "the deadline is reached but not exceeded");
         world.pass(500);
         world.settle();
         assert_eq!(world.state(), TxnState::CompleteAbort);
         assert_eq!(world.producer(), (producer.0, 1));
         assert_eq!(world.add(producer, &[0]), Err(ProducerFenced));
         if level == 2 {
-            assert_eq!(world.end(producer, Commit), Err(ProducerFenced), "better than Kafka's 48");
+            assert_eq!(
+                world.end(producer, Commit),
+                Err(ProducerFenced),
+                "not INVALID_TXN_STATE as in Kafka"
+            );
             assert_eq!(world.end(producer, Abort), Ok((producer.0, 1)));
-            assert_eq!(world.init_with(Some(producer)), Ok((producer.0, 1)), "it may resume");
+            assert_eq!(
+                world.init_with(Some(producer)),
+                Ok((producer.0, 1)),
+                "the producer may resume"
+            );
         } else {
             assert_eq!(world.end_as(producer, Commit, false), Err(ProducerFenced));
         }
@@ -122,7 +130,7 @@ fn a_timed_out_transaction_fences_its_producer() {
 }
 
 #[test]
-fn a_jump_of_the_wall_clock_neither_shortens_nor_lengthens_a_transaction() {
+fn wall_clock_jump_does_not_affect_transaction_timeout() {
     for jump_ms in [-3_600_000, -30_000, 30_000, 3_600_000] {
         let mut world = World::new(test_config());
         let to = world.send_init(None, 1_000);
@@ -142,7 +150,7 @@ fn a_jump_of_the_wall_clock_neither_shortens_nor_lengthens_a_transaction() {
 }
 
 #[test]
-fn a_transaction_of_another_life_that_began_in_the_future_has_all_of_its_time() {
+fn loaded_transaction_with_future_start_gets_full_timeout() {
     let mut world = World::new(test_config());
     let to = world.send_init(None, 1_000);
     world.settle();
@@ -159,20 +167,20 @@ fn a_transaction_of_another_life_that_began_in_the_future_has_all_of_its_time() 
 }
 
 #[test]
-fn a_client_that_aborted_by_itself_is_not_told_it_was_fenced() {
+fn commit_after_client_abort_returns_invalid_txn_state() {
     let mut world = World::v2();
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     world.add(producer, &[0]).expect("added");
     assert_eq!(world.end(producer, Abort), Ok((producer.0, 1)));
     assert_eq!(world.end(producer, Commit), Err(InvalidTxnState));
 }
 
 #[test]
-fn an_idle_id_expires_and_an_open_one_stays() {
+fn idle_id_expires_but_open_transaction_does_not() {
     let config =
         TxnConfig { id_expiration_ms: 3_000, max_tombstone_batch_bytes: 100, ..test_config() };
     let mut world = World::new(config);
-    let producer = world.init().expect("a producer");
+    let producer = world.init().expect("init succeeds");
     for number in 0..20_i64 {
         let mut metadata = Metadata::new(number, 60_000, EPOCH_MS);
         metadata.producer_epoch = 0;
@@ -186,11 +194,11 @@ fn an_idle_id_expires_and_an_open_one_stays() {
     world.fail_append(LogAppendError::NotAvailable);
     world.settle();
     let left = world.txn.list(0, &ListFilters::default()).expect("a list").transactions;
-    assert_eq!(left.len(), 2, "the open one, and the one whose tombstone failed: {left:?}");
+    assert_eq!(left.len(), 2, "expected the open id and the id whose tombstone failed: {left:?}");
     world.pass(500);
     world.settle();
     let left = world.txn.list(0, &ListFilters::default()).expect("a list").transactions;
-    assert_eq!(left.len(), 1, "the failed ones were tried again: {left:?}");
+    assert_eq!(left.len(), 1, "the failed tombstone was retried: {left:?}");
     assert_eq!(&*left[0].transactional_id, ID);
     assert_eq!(world.end(producer, Commit), Ok((producer.0, 1)));
     world.pass(4_000);
@@ -198,12 +206,12 @@ fn an_idle_id_expires_and_an_open_one_stays() {
     assert_eq!(world.add(producer, &[0]), Err(TxnError::InvalidProducerIdMapping));
     assert_eq!(world.end(producer, Commit), Err(TxnError::InvalidProducerIdMapping));
     assert_eq!(world.txn.describe(ID), Err(TxnError::TransactionalIdNotFound));
-    assert_eq!(world.init_with(Some(producer)), Ok((1001, 0)), "a new identity");
+    assert_eq!(world.init_with(Some(producer)), Ok((1001, 0)), "a new producer id is assigned");
     assert_eq!(world.replayed(), world.in_force());
 }
 
 #[test]
-fn tombstones_go_in_batches_as_large_as_the_log_takes_and_no_larger() {
+fn tombstone_batches_fill_but_never_exceed_size_limit() {
     let overhead = |id: &str| records::encode_key(id).len() + 21;
     for (max_tombstone_batch_bytes, of_batch) in
         [(1, 1), (61 + 2 * overhead("0"), 2), (61 + 3 * overhead("0") - 1, 2)]
@@ -211,7 +219,7 @@ fn tombstones_go_in_batches_as_large_as_the_log_takes_and_no_larger() {
         let config =
             TxnConfig { id_expiration_ms: 3_000, max_tombstone_batch_bytes, ..test_config() };
         let mut world = World::new(config);
-        world.init().expect("a producer, whose id is as long as the others");
+        world.init().expect("init succeeds for an id as long as the others");
         for number in 0..3_i64 {
             let mut metadata = Metadata::new(number, 60_000, EPOCH_MS);
             metadata.producer_epoch = 0;
@@ -225,10 +233,10 @@ fn tombstones_go_in_batches_as_large_as_the_log_takes_and_no_larger() {
 }
 
 #[test]
-fn below_level_2_a_tv2_request_is_refused_and_the_id_stays_usable() {
+fn tv2_request_is_rejected_below_transaction_version_2() {
     for level in [0, 1] {
         let mut world = World::new(TxnConfig { transaction_version: level, ..test_config() });
-        let producer = world.init().expect("a producer");
+        let producer = world.init().expect("init succeeds");
         assert_eq!(world.add_as(producer, &[0], 2), Err(TxnError::VersionNotEnabled));
         assert_eq!(world.add_as(producer, &[0], 0), Ok(()));
         assert_eq!(world.end(producer, Commit), Err(TxnError::VersionNotEnabled));
@@ -238,9 +246,9 @@ fn below_level_2_a_tv2_request_is_refused_and_the_id_stays_usable() {
 }
 
 #[test]
-fn a_list_is_filtered() {
+fn list_transactions_applies_filters() {
     let mut world = World::v2();
-    world.init().expect("a producer");
+    world.init().expect("init succeeds");
     let list = |filters: ListFilters| {
         let listing = world.txn.list(EPOCH_MS, &filters)?;
         Ok((listing.transactions.len(), listing.unknown_states))
@@ -275,6 +283,6 @@ fn a_list_is_filtered() {
 }
 
 #[test]
-fn describing_an_empty_id_is_refused_and_not_left_out() {
+fn describe_rejects_empty_transactional_id() {
     assert_eq!(World::v2().txn.describe(""), Err(TxnError::InvalidRequest));
 }

@@ -1,4 +1,4 @@
-//! A piece of cleaning, to be run off the core's thread.
+//! Cleaner jobs. Each processes one chunk of a segment, off the core's thread.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -8,14 +8,14 @@ use bytes::Bytes;
 use super::{Cleaner, Unreadable, next_batch};
 use crate::batch::{BatchHeader, CheckedBatch};
 
-/// What is to be done with the bytes.
+/// The cleaning pass that a job belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Work {
     Collect,
     Filter,
 }
 
-/// A pure function that an output describes; its result is an input.
+/// A pure computation that the core emits as an output. Its result returns as an input.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Job {
     cleaner: Box<Cleaner>,
@@ -23,40 +23,40 @@ pub struct Job {
     bytes: Bytes,
 }
 
-/// What a job leaves.
+/// The result of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JobDone {
-    /// What the cleaner has seen by now.
+    /// The updated cleaner state.
     pub cleaner: Box<Cleaner>,
-    /// What became of the bytes.
+    /// The result for the chunk.
     pub piece: Result<Piece, Unreadable>,
 }
 
-/// What became of a piece of a segment.
+/// The result of processing one chunk of a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Piece {
-    /// Bytes of whole batches that were read.
+    /// Total size of the complete batches that were read.
     pub consumed: u64,
-    /// Bytes that the batch behind them needs, 0 when that is not known.
+    /// Size of the next, incomplete batch, or 0 if unknown.
     pub needed: u64,
-    /// The batches that stay; none of a job that collects.
+    /// The retained batches. Empty for a collect job.
     pub kept: Vec<CheckedBatch>,
 }
 
 impl Job {
-    /// Learns the keys of the batches at the front of `bytes`.
+    /// Creates a job that adds the keys of the complete batches in `bytes` to the offset map.
     #[must_use]
     pub const fn collect(cleaner: Box<Cleaner>, bytes: Bytes) -> Self {
         Self { cleaner, work: Work::Collect, bytes }
     }
 
-    /// Cleans the batches at the front of `bytes`.
+    /// Creates a job that filters the complete batches in `bytes`.
     #[must_use]
     pub const fn filter(cleaner: Box<Cleaner>, bytes: Bytes) -> Self {
         Self { cleaner, work: Work::Filter, bytes }
     }
 
-    /// Does it. Takes milliseconds for a megabyte; never blocks.
+    /// Runs the job. Takes milliseconds per megabyte and never blocks.
     #[must_use]
     pub fn run(self) -> JobDone {
         let Self { mut cleaner, work, mut bytes } = self;

@@ -1,27 +1,27 @@
-//! The newest offset of every key in the dirty part of a log. Exact: keys are kept whole, so two
-//! keys are never taken for one another (Kafka keeps their MD5).
+//! The offset map: the latest offset of every key in the dirty section of a log. Keys are stored in
+//! full, so there are no collisions (Kafka stores their MD5 hash).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use crate::types::Offset;
 
-/// What a key costs beside its own bytes, roughly.
+/// Approximate memory overhead per entry, excluding the key itself.
 const ENTRY_BYTES: usize = 48;
 
-/// Keys and offsets.
+/// Map from key to latest offset, with a memory limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Keys {
     offsets: BTreeMap<Box<[u8]>, Offset>,
     bytes: usize,
     bytes_max: usize,
-    /// Offset of the last record that was looked at.
+    /// Offset of the last record that was scanned.
     latest: Offset,
     full: bool,
 }
 
 impl Keys {
-    /// No keys yet. What lies below `first_dirty` was looked at in an earlier cleaning.
+    /// Creates an empty map. Offsets below `first_dirty` were scanned by an earlier run.
     pub(super) const fn new(bytes_max: usize, first_dirty: Offset) -> Self {
         let latest = first_dirty.saturating_sub(1);
         Self { offsets: BTreeMap::new(), bytes: 0, bytes_max, latest, full: false }
@@ -31,7 +31,7 @@ impl Keys {
         self.full
     }
 
-    /// Records above this offset were not looked at.
+    /// Returns the last scanned offset.
     pub(super) const fn latest(&self) -> Offset {
         self.latest
     }
@@ -40,7 +40,7 @@ impl Keys {
         self.offsets.get(key).copied()
     }
 
-    /// A record with this key; `false` when there is no room. One key always has room.
+    /// Records the offset of a key. Returns `false` if the map is full. The first key always fits.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         if self.full {
             return false;
@@ -60,7 +60,7 @@ impl Keys {
         true
     }
 
-    /// Everything up to this offset was looked at.
+    /// Marks all offsets up to `offset` as scanned, unless the map is full.
     pub(super) fn passed(&mut self, offset: Offset) {
         if !self.full {
             self.latest = self.latest.max(offset);

@@ -1,22 +1,23 @@
-//! Log cleaning: which records of a compacted partition stay (`Cleaner`, `CleanedTransactionMetadata`;
-//! `docs/protocol.md` §8.9, KIP-534).
+//! Log compaction: decides which records of a compacted partition are retained (Kafka's `Cleaner`
+//! and `CleanedTransactionMetadata`; `docs/protocol.md` §8.9, KIP-534).
 //!
-//! A cleaning reads a range of whole segments twice. [`Cleaner::collect`] learns the last offset
-//! of every key in its dirty part; [`Cleaner::filter`] gives the batches that stay. Both see the
-//! bytes in pieces, so memory is bounded by a piece and by [`CleanPlan::map_bytes_max`].
+//! Cleaning makes two passes over a range of whole segments. [`Cleaner::collect`] builds the offset
+//! map, the latest offset of every key in the dirty section. [`Cleaner::filter`] returns the
+//! batches to retain. Both passes read in chunks, so memory is bounded by the chunk size and by
+//! [`CleanPlan::map_bytes_max`].
 //!
-//! Each piece is a [`Job`]: a pure function of its bytes and of what the cleaner has seen before.
-//! The core's thread does none of it; the driver runs jobs on a worker, the simulator in line.
+//! Each chunk is a [`Job`]: a pure function of its bytes and the cleaner's state. Jobs do not run
+//! on the core's thread. The server runs them on a worker, and the simulator runs them inline.
 //!
 //! Rules:
-//! * Of every key the newest record stays, unless it is a tombstone whose time is over. A record
-//!   of an aborted transaction is no record of its key.
-//! * A marker stays as long as a record of its transaction is left, and then until its delete
-//!   horizon has passed. Control records are no keys.
-//! * Every batch that a producer's entry remembers stays, if need be without records, so that
-//!   sequences are known when the log is read again. Kafka keeps the last one of five.
-//! * The last batch of the range stays, if need be without records: every offset below the end of
-//!   the range lies at or before a batch's.
+//! * The latest record of every key is retained, unless it is an expired tombstone. Records of
+//!   aborted transactions do not count as a value of their key.
+//! * A marker is retained while any record of its transaction remains, and then until its delete
+//!   horizon has passed. Control records are not added to the offset map.
+//! * Every batch that the producer state refers to is retained, as an empty batch if necessary, so
+//!   that sequences can be rebuilt from the log. Kafka retains only the last of the five.
+//! * The last batch of the range is retained, as an empty batch if necessary, so that every offset
+//!   below the end of the range is at or before the last offset of some batch.
 
 mod job;
 mod keys;
@@ -37,37 +38,38 @@ use crate::mark;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, ProducerEpoch, ProducerId};
 
-/// What a cleaning is to do.
+/// Parameters of one cleaning run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CleanPlan {
-    /// The wall clock in ms.
+    /// Wall-clock time in ms.
     pub now_ms: i64,
-    /// How long tombstones and markers stay once they could go, in ms (`delete.retention.ms`).
+    /// How long tombstones and markers are retained once they become removable, in ms
+    /// (`delete.retention.ms`).
     pub delete_retention_ms: i64,
-    /// Everything below was cleaned before.
+    /// First dirty offset. Everything below it has already been cleaned.
     pub first_dirty: Offset,
     /// Start of the range; the base offset of the first segment.
     pub start: Offset,
     /// End of the range; the base offset of a segment.
     pub end: Offset,
-    /// Earlier cleanings have left holes below this offset only.
+    /// Upper bound of the offset gaps left by earlier cleaning runs.
     pub holes_end: Offset,
-    /// The partition's aborted transactions that reach into the range.
+    /// The partition's aborted transactions that overlap the range.
     pub aborted: Vec<AbortedTxn>,
-    /// Last offsets of the batches that producers are remembered by.
+    /// Last offsets of the batches that the producer state refers to.
     pub remembered: BTreeSet<Offset>,
-    /// Producers without such a batch, with the epoch that their last marker gave them.
+    /// Producers that have no such batch, with the epoch set by their last marker.
     pub fenced: BTreeMap<ProducerId, ProducerEpoch>,
-    /// Bytes that the keys may take.
+    /// Maximum size of the offset map in bytes.
     pub map_bytes_max: usize,
 }
 
-/// The bytes are not batches of this log.
+/// The bytes are not valid batches of this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-#[error("a batch could not be read")]
+#[error("failed to decode a record batch")]
 pub struct Unreadable;
 
-/// One cleaning as far as it has come.
+/// State of one cleaning run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cleaner {
     plan: CleanPlan,
@@ -77,7 +79,7 @@ pub struct Cleaner {
 }
 
 impl Cleaner {
-    /// A cleaning that has seen nothing yet.
+    /// Creates a cleaner that has not read any batch.
     #[must_use]
     pub fn new(plan: CleanPlan) -> Self {
         Self {
@@ -88,22 +90,23 @@ impl Cleaner {
         }
     }
 
-    /// The second reading begins, from the start of the range. A transaction whose marker went with
-    /// the segments before it is over: nothing here would end it, and what its producer has written
-    /// since would go as aborted.
+    /// Begins the second pass at the start of the range.
+    ///
+    /// Aborted transactions whose marker is below the range are ignored. No marker in the range
+    /// would end them, so the producer's later records would be dropped as aborted.
     pub fn begin_filter(&mut self) {
         let plan = &self.plan;
         self.transactions = Transactions::new(&plan.aborted, plan.start);
         self.order = Order::new(plan.start, true, plan.holes_end, plan.end);
     }
 
-    /// Whether there is no room for further keys: what follows is for the next cleaning.
+    /// Returns whether the offset map is full. The remaining records are left for the next run.
     #[must_use]
     pub const fn is_full(&self) -> bool {
         self.keys.is_full()
     }
 
-    /// Everything below this offset is clean once the cleaning is done.
+    /// Returns the offset below which the log is clean once this run completes.
     #[must_use]
     pub fn clean_end(&self) -> Offset {
         if self.keys.is_full() {
@@ -113,7 +116,7 @@ impl Cleaner {
         }
     }
 
-    /// Learns the keys of a batch of the dirty part.
+    /// Adds the keys of a batch in the dirty section to the offset map.
     fn collect(&mut self, batch: &CheckedBatch) -> Result<(), Unreadable> {
         let header = batch.header();
         self.is_in_order(header)?;
@@ -135,7 +138,7 @@ impl Cleaner {
         Ok(())
     }
 
-    /// What is left of a batch; `None` when nothing is.
+    /// Returns the retained part of a batch, or `None` if the whole batch is dropped.
     fn filter(&mut self, batch: CheckedBatch) -> Result<Option<CheckedBatch>, Unreadable> {
         let header = *batch.header();
         self.is_in_order(&header)?;
@@ -175,8 +178,8 @@ impl Cleaner {
         batch::rewrite(&header, &kept, horizon).ok_or(Unreadable).map(Some)
     }
 
-    /// Whether a data record that was not aborted is its key's newest, and not a tombstone whose
-    /// time is over. Records without a key go, as in Kafka.
+    /// Returns whether a non-aborted data record is the latest for its key and is not an expired
+    /// tombstone. Records without a key are dropped, as in Kafka.
     fn stays(&self, header: &BatchHeader, record: &Record) -> bool {
         let offset = offset_of(header, record);
         if offset > self.keys.latest() {
@@ -188,7 +191,7 @@ impl Cleaner {
         newest && (record.value.is_some() || !expired)
     }
 
-    /// A batch in another place would end up in, or end, a transaction that is not its own.
+    /// Checks offset continuity. A misplaced batch would join or end the wrong transaction.
     fn is_in_order(&mut self, header: &BatchHeader) -> Result<(), Unreadable> {
         if self.order.admits(header) { Ok(()) } else { Err(Unreadable) }
     }
@@ -201,8 +204,8 @@ impl Cleaner {
             || header.last_offset().saturating_add(1) == self.plan.end
     }
 
-    /// The aborted transactions of which something is left, among those whose markers were read
-    /// since the last call, in the order of the markers.
+    /// Returns the aborted transactions that still have data and whose markers were read since the
+    /// last call, in marker order.
     pub fn take_aborted(&mut self) -> Vec<AbortedTxn> {
         self.transactions.take_aborted()
     }
@@ -212,7 +215,7 @@ fn offset_of(header: &BatchHeader, record: &Record) -> Offset {
     header.base_offset.saturating_add(i64::from(record.offset_delta))
 }
 
-/// The next batch of `bytes`; `None` when not all of it is there.
+/// Splits the next batch off `bytes`. Returns `None` if it is incomplete.
 fn next_batch(bytes: &mut Bytes) -> Result<Option<CheckedBatch>, Unreadable> {
     let mut all = batch::batches(bytes.clone());
     match all.next() {

@@ -1,4 +1,5 @@
-//! Cleaning against a naive model: the records a reader must find, however often a log is cleaned.
+//! Tests the cleaner against a naive model of the records that a consumer must see, however often
+//! the log is cleaned.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use crate::batch::{
 use crate::partition::AbortedTxn;
 use crate::types::{Decision, Marker, Offset, ProducerId};
 
-/// A log as a list of batches, with what its partition knows of it.
+/// A log as a list of batches, with its partition's transaction state.
 #[derive(Clone, Debug, Default)]
 struct Log {
     batches: Vec<CheckedBatch>,
@@ -70,7 +71,8 @@ impl Log {
         }
     }
 
-    /// What read_committed shows, as clients filter it: by the list and by the markers.
+    /// Returns the records that a `read_committed` consumer sees, filtered as clients do: by the
+    /// aborted list and the markers.
     fn committed(&self) -> Vec<Shown> {
         let mut list: Vec<AbortedTxn> = self.aborted.clone();
         list.sort_by_key(|txn| txn.first_offset);
@@ -113,7 +115,8 @@ impl Log {
         }
     }
 
-    /// Cleans it as a store would, in pieces of so many bytes; the cleaned batches and the rest.
+    /// Cleans the log as the store does, in chunks of the given size. Batches above the range are
+    /// unchanged.
     fn clean(&mut self, plan: CleanPlan, piece: usize) {
         let (end, first_dirty) = (plan.end, plan.first_dirty);
         let at = |offset| move |batch: &CheckedBatch| batch.header().base_offset < offset;
@@ -156,7 +159,7 @@ fn drive(
         if cleaner.is_full() && collects {
             break;
         }
-        let found = found.expect("good batches");
+        let found = found.expect("batches are valid");
         kept.extend(found.kept);
         at += found.consumed as usize;
         size = if found.consumed == 0 { size.max(found.needed as usize).max(61) } else { piece };
@@ -164,10 +167,10 @@ fn drive(
     (cleaner, kept)
 }
 
-/// A record as a reader sees it: offset, key, value.
+/// A record as a consumer sees it: offset, key, value.
 type Shown = (Offset, Vec<u8>, Option<Vec<u8>>);
 
-/// What a reader that keeps a table makes of the records.
+/// Materializes the records into a key-value table.
 fn table(shown: &[Shown]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut table = BTreeMap::new();
     for (_, key, value) in shown {
@@ -205,7 +208,7 @@ fn action() -> impl Strategy<Value = Action> {
 
 proptest! {
     #[test]
-    fn cleaning_leaves_of_every_key_the_newest_committed_value_and_nothing_that_was_not_there(
+    fn cleaning_retains_latest_committed_values_and_invents_no_records(
         actions in prop::collection::vec(action(), 1..80),
     ) {
         let (mut log, mut whole) = (Log::default(), Log::default());
@@ -236,18 +239,18 @@ proptest! {
                     log.clean(plan, piece);
                     let left: BTreeSet<Offset> =
                         log.batches.iter().map(|batch| batch.header().last_offset()).collect();
-                    prop_assert!(remembered.is_subset(&left), "what is remembered stays");
-                    prop_assert!(end == 0 || left.contains(&(end - 1)), "the last batch stays");
+                    prop_assert!(remembered.is_subset(&left), "batches in the producer state are retained");
+                    prop_assert!(end == 0 || left.contains(&(end - 1)), "the last batch is retained");
                 }
             }
             let (cleaned, all) = (log.committed(), whole.committed());
             prop_assert_eq!(table(&cleaned), table(&all));
             let known: BTreeSet<_> = all.into_iter().collect();
-            prop_assert!(cleaned.iter().all(|record| known.contains(record)), "nothing is made up");
+            prop_assert!(cleaned.iter().all(|record| known.contains(record)), "every retained record was in the original log");
             let ascending = log.batches.windows(2).all(|pair| {
                 pair[0].header().last_offset() < pair[1].header().base_offset
             });
-            prop_assert!(ascending, "offsets rise");
+            prop_assert!(ascending, "offsets are increasing");
         }
     }
 }
@@ -256,7 +259,7 @@ const P: ProducerId = 1;
 const Q: ProducerId = 2;
 
 #[test]
-fn a_committed_value_stays_when_later_ones_of_its_key_were_aborted_or_are_open() {
+fn committed_value_is_retained_when_later_values_are_aborted_or_open() {
     let mut log = Log::default();
     log.data(P, true, &[(1, Some(1))]);
     log.end_txn(P, Decision::Commit);
@@ -268,24 +271,27 @@ fn a_committed_value_stays_when_later_ones_of_its_key_were_aborted_or_are_open()
     let before = log.committed();
     assert_eq!(before[0], (0, [1].into(), Some([1].into())));
     let plan = log.plan(0);
-    assert_eq!(plan.end, 6, "nothing at or above the last stable offset");
+    assert_eq!(plan.end, 6, "the range ends at the last stable offset");
     log.clean(plan, 4096);
     assert_eq!(log.committed()[0], before[0]);
     let left: Vec<Offset> = log.batches.iter().map(|batch| batch.header().base_offset).collect();
-    assert_eq!(left, [0, 1, 3, 5, 6], "the markers of aborted records stay at first");
+    assert_eq!(left, [0, 1, 3, 5, 6], "abort markers are retained by the first run");
 }
 
 #[test]
-fn a_marker_goes_one_retention_after_the_last_record_of_its_transaction_did() {
+fn marker_is_removed_one_retention_period_after_its_last_record() {
     let mut log = Log::default();
     log.data(P, true, &[(1, Some(1))]);
     log.end_txn(P, Decision::Abort);
     log.data(Q, false, &[(9, Some(9))]);
     let there = |log: &Log| log.batches.iter().any(|batch| batch.header().is_control());
     log.clean(log.plan(1_000), 4096);
-    assert!(there(&log) && log.aborted.len() == 1, "its record went only now");
+    assert!(
+        there(&log) && log.aborted.len() == 1,
+        "the run that removes the record retains the marker"
+    );
     log.clean(log.plan(2_000), 4096);
-    assert!(there(&log) && log.aborted.is_empty(), "its retention begins");
+    assert!(there(&log) && log.aborted.is_empty(), "the next run sets the delete horizon");
     let marker = log.batches.iter().find(|batch| batch.header().is_control()).unwrap();
     assert_eq!(marker.header().delete_horizon_ms(), Some(2_100));
     assert!(batch::parse_marker(marker).is_some());
@@ -296,7 +302,7 @@ fn a_marker_goes_one_retention_after_the_last_record_of_its_transaction_did() {
 }
 
 #[test]
-fn a_tombstone_hides_older_values_at_once_and_goes_after_its_retention() {
+fn tombstone_removes_older_values_and_expires_after_retention() {
     let mut log = Log::default();
     log.data(P, false, &[(1, Some(1)), (2, Some(2))]);
     log.data(P, false, &[(1, None)]);
@@ -311,7 +317,7 @@ fn a_tombstone_hides_older_values_at_once_and_goes_after_its_retention() {
 }
 
 #[test]
-fn a_batch_that_holds_a_producers_sequences_stays_without_records() {
+fn batch_in_producer_state_is_retained_as_empty_batch() {
     let mut log = Log::default();
     let batch = BatchBuilder::new(1_000)
         .producer(P, 3, 40)
@@ -326,12 +332,12 @@ fn a_batch_that_holds_a_producers_sequences_stays_without_records() {
     assert_eq!((kept.producer_id, kept.producer_epoch, kept.base_sequence), (P, 3, 40));
     assert_eq!(kept.last_sequence(), 41);
     log.clean(log.plan(0), 4096);
-    assert_eq!(log.batches.len(), 1, "once its producer is forgotten it goes");
+    assert_eq!(log.batches.len(), 1, "the batch is removed once its producer has expired");
 }
 
-/// Retention has taken the segment with the ABORT marker.
+/// Retention has deleted the segment with the ABORT marker.
 #[test]
-fn what_was_aborted_before_the_range_does_not_take_what_its_producer_committed_later() {
+fn abort_below_the_range_does_not_drop_later_committed_records() {
     let mut log = Log::default();
     log.data(P, true, &[(b'k', Some(1))]);
     log.end_txn(P, Decision::Abort);
@@ -345,7 +351,7 @@ fn what_was_aborted_before_the_range_does_not_take_what_its_producer_committed_l
 }
 
 #[test]
-fn a_marker_that_fences_a_producer_stays_without_its_record() {
+fn fencing_marker_is_retained_as_empty_batch() {
     let mut log = Log::default();
     log.end_txn(P, Decision::Commit);
     log.data(Q, false, &[(1, Some(1))]);
@@ -357,7 +363,7 @@ fn a_marker_that_fences_a_producer_stays_without_its_record() {
 }
 
 #[test]
-fn compressed_batches_stay_compressed_and_times_stay_as_they_were() {
+fn cleaning_preserves_compression_and_timestamps() {
     for codec in 1..5 {
         let mut builder = BatchBuilder::new(5_000).producer(P, 0, 0);
         for (key, ms) in [(1_u8, 5_000), (2, 5_007), (1, 5_003)] {
@@ -383,7 +389,7 @@ fn compressed_batches_stay_compressed_and_times_stay_as_they_were() {
 }
 
 #[test]
-fn what_the_keys_have_no_room_for_is_for_the_next_time() {
+fn keys_beyond_offset_map_capacity_are_left_for_next_run() {
     let mut log = Log::default();
     for key in 0..8 {
         log.data(P, false, &[(key, Some(1))]);
@@ -393,7 +399,7 @@ fn what_the_keys_have_no_room_for_is_for_the_next_time() {
     }
     let plan = CleanPlan { map_bytes_max: 160, ..log.plan(0) };
     log.clean(plan, 4096);
-    assert_eq!(log.clean_end, 3, "room for three keys");
+    assert_eq!(log.clean_end, 3, "the offset map holds three keys");
     assert_eq!(log.batches.len(), 16);
     for _ in 0..8 {
         let plan = CleanPlan { map_bytes_max: 160, ..log.plan(0) };

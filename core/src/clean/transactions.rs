@@ -1,5 +1,5 @@
-//! Which transactions a reading of the log is in the middle of, and how they ended
-//! (`CleanedTransactionMetadata`).
+//! Tracks the ongoing transactions and their outcomes during a cleaning pass (Kafka's
+//! `CleanedTransactionMetadata`).
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -8,29 +8,29 @@ use crate::batch::{self, BatchHeader, CheckedBatch};
 use crate::partition::AbortedTxn;
 use crate::types::{Decision, Offset, ProducerId};
 
-/// An aborted transaction that the reading has reached.
+/// An aborted transaction whose first offset the pass has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Aborting {
     txn: AbortedTxn,
-    /// Whether a batch of it was read.
+    /// Whether a data batch of the transaction has been read.
     has_data: bool,
 }
 
-/// The state of a reading.
+/// Transaction state of one cleaning pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Transactions {
-    /// Aborted ones that begin further on, by their first offset.
+    /// Aborted transactions not reached yet, sorted by first offset.
     ahead: VecDeque<AbortedTxn>,
     aborting: BTreeMap<ProducerId, Aborting>,
-    /// Producers of which transactional data was read that is not aborted.
+    /// Producers with non-aborted transactional data since their last marker.
     committing: BTreeSet<ProducerId>,
-    /// Those whose marker stays because something of them was there.
+    /// Aborted transactions whose marker is retained because they still had data.
     left: Vec<AbortedTxn>,
 }
 
 impl Transactions {
-    /// A reading from this offset on: what ended before it would be taken for its producer's next
-    /// transaction.
+    /// Creates the state for a pass that starts at `from`. Transactions that ended earlier are
+    /// skipped, because they would be mistaken for the producer's next transaction.
     pub(super) fn new(aborted: &[AbortedTxn], from: Offset) -> Self {
         let reached = aborted.iter().filter(|txn| txn.last_offset >= from);
         let mut ahead: Vec<AbortedTxn> = reached.copied().collect();
@@ -45,7 +45,7 @@ impl Transactions {
         }
     }
 
-    /// A data batch was read. Whether it is of an aborted transaction.
+    /// Handles a data batch. Returns whether it belongs to an aborted transaction.
     pub(super) fn data(&mut self, header: &BatchHeader) -> bool {
         self.reach(header.last_offset());
         if !header.is_transactional() {
@@ -63,12 +63,12 @@ impl Transactions {
         }
     }
 
-    /// A control batch was read. Whether nothing needs it any more.
+    /// Handles a control batch. Returns whether it can be discarded.
     pub(super) fn marker(&mut self, batch: &CheckedBatch) -> bool {
         let header = batch.header();
         self.reach(header.last_offset());
         if header.record_count == 0 {
-            // It was cleaned already, and stands for a producer's epoch.
+            // An earlier run emptied this marker. It only preserves the producer epoch.
             return true;
         }
         match batch::parse_marker(batch) {

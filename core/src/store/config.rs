@@ -1,47 +1,49 @@
-//! The storage's settings.
+//! Storage configuration.
 
-/// What "persisted" means.
+/// The point at which a turn counts as persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Durability {
     /// On disk: the journal write is followed by `fdatasync`.
     #[default]
     Fsync,
-    /// In the operating system's page cache, as Apache Kafka's default: survives the end of the
-    /// process, not that of the machine.
+    /// In the operating system's page cache, as with Apache Kafka's defaults. Survives a process
+    /// crash, but not a machine crash.
     Os,
 }
 
-/// The storage's settings.
+/// Storage configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StoreConfig {
-    /// What "persisted" means.
+    /// The point at which a turn counts as persisted.
     pub durability: Durability,
-    /// Bytes of each of the two journal files; also what one turn, and what turns that wait, may
-    /// have.
+    /// Size of each of the two journal files. Also limits the size of one turn and the total size
+    /// of the queued turns.
     pub journal_bytes: u64,
-    /// Bytes of turns that go into one journal write at most (one turn may be larger).
+    /// Maximum bytes of turns per journal write. A single turn may be larger.
     pub journal_write_bytes: u64,
     /// Bytes between entries of the sparse indexes (`log.index.interval.bytes`).
     pub index_interval_bytes: u32,
-    /// Bytes of recent batches kept in memory, over all logs. What is not in a segment file yet is
-    /// kept beyond it, bounded by the journal.
+    /// Size of the in-memory cache of recent batches, over all logs. Batches not yet written to a
+    /// segment may exceed it, bounded by the journal size.
     pub cache_bytes: u64,
-    /// Time between checkpoints when something changed.
+    /// Interval between checkpoints, if anything has changed.
     pub checkpoint_interval_ms: u64,
-    /// Time after which a failed write to a segment or checkpoint is tried again.
+    /// Backoff before a failed segment or checkpoint write is retried.
     pub retry_ms: u64,
-    /// Bytes asked for at a time while files are scanned.
+    /// Read size for file scans.
     pub scan_chunk_bytes: u32,
-    /// Bytes of a log that gather in memory before they are written to its segment; 0 to write at
-    /// once. A checkpoint and a full cache write whatever there is: until then the journal has it.
+    /// Bytes that a log buffers in memory before they are written to its segment (0 writes
+    /// immediately). A checkpoint or a full cache flushes the buffer. Until then the data is
+    /// durable in the journal.
     pub write_behind_bytes: u64,
-    /// Files of a checkpoint that are synced at once, or a few more.
+    /// Approximate maximum number of files that a checkpoint syncs at once.
     pub sync_files_max: usize,
-    /// Bytes of a batch that goes to its segment before its turn goes to the journal, which then
-    /// only refers to it; `u64::MAX` for none.
+    /// Minimum batch size for a direct write: the batch is written to its segment first, and the
+    /// journal stores only a reference. `u64::MAX` disables direct writes.
     pub place_bytes_min: u64,
-    /// Fewest bytes that a reader who only passes them on is left in their file; also how far the
-    /// places lie apart at which that may begin. `u64::MAX` for never.
+    /// Minimum size of a zero-copy read, which returns a file region instead of bytes. Also the
+    /// spacing of the recorded batch boundaries at which such a region can begin. `u64::MAX`
+    /// disables zero-copy reads.
     pub unread_bytes_min: u64,
 }
 

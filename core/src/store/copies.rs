@@ -1,5 +1,5 @@
-//! Logs that are kept [elsewhere](super::log::elsewhere): their segments are copies, for which there is
-//! only so much room.
+//! Eviction of local segments of [remote logs](super::log::elsewhere). These segments are cached
+//! copies of data in the bucket, and their total size is limited.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::mark;
 use crate::types::{Offset, PartitionId};
 
 impl Store {
-    /// A log that was just created begins at `end`: what is below that is elsewhere.
+    /// Makes a newly created log begin locally at `end`. All lower offsets are remote.
     pub(crate) fn begin_at(&mut self, id: PartitionId, end: Offset) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         log.segments = alloc::vec![Segment::new(end)];
@@ -19,8 +19,8 @@ impl Store {
         self.checkpoints.dirty.insert(id);
     }
 
-    /// A log has all below `end` elsewhere, some of it in these files from now on. There may be holes
-    /// below `holes_end`. Who reads what they take the place of begins again.
+    /// Records that all offsets below `end` are remote, and adds `files` to the log's remote files.
+    /// Offsets below `holes_end` may have gaps. Reads of files that `files` replace are restarted.
     pub(crate) fn is_elsewhere(
         &mut self,
         id: PartitionId,
@@ -37,7 +37,7 @@ impl Store {
         while self.drop_copy(id, outdated).is_some() {}
     }
 
-    /// Drops the oldest copies until all segments together have no more than so many bytes.
+    /// Evicts the oldest cached segments until the total segment size is at most `bytes_max`.
     pub(crate) fn keep_within(&mut self, bytes_max: u64) {
         let mut bytes = self.segment_bytes();
         if bytes <= bytes_max {
@@ -55,18 +55,18 @@ impl Store {
         }
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all local segments.
     pub(crate) fn segment_bytes(&self) -> u64 {
         self.logs.by_id.values().flat_map(|log| &log.segments).map(|segment| segment.size).sum()
     }
 
-    /// Drops a log's first segment, if all of it is elsewhere and below `bound`; its bytes.
+    /// Evicts a log's first segment if it is entirely remote and below `bound`. Returns its size.
     fn drop_copy(&mut self, id: PartitionId, bound: Offset) -> Option<u64> {
         let log = self.logs.by_id.get_mut(&id)?;
         let bound = bound.min(log.away.as_ref()?.end);
         let end = log.end_of(0).filter(|_| log.segments[0].base < bound)?.offset;
         if end > bound.min(log.written_end()) {
-            // So that it can go the next time.
+            // Roll and flush the segment so that the next attempt can evict it.
             log.limits.roll_next |= log.segments.len() == 1;
             self.write_now(id);
             return None;

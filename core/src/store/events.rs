@@ -1,4 +1,4 @@
-//! What the storage tells the node, and why it could not do something.
+//! Events and errors that the store reports to the node.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,15 +11,15 @@ use crate::io::FileError;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, PartitionId};
 
-/// One turn, by its number in the journal; rises by one with every turn that changes something.
+/// The journal sequence number of a turn. Increases by one for every turn that changes something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TurnId(pub u64);
 
-/// One read that waits for a file.
+/// Identifies a read that is waiting for file I/O.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Why the storage could not do something.
+/// A storage error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum StorageError {
     /// The disk is full.
@@ -28,22 +28,22 @@ pub enum StorageError {
     /// The device or the file system failed.
     #[error("input/output error")]
     Io,
-    /// Bytes that were durable are not what was written.
-    #[error("stored bytes are damaged")]
+    /// Durable data differs from what was written.
+    #[error("stored data is corrupt")]
     Corrupt,
-    /// The journal is full and more turns wait than may.
+    /// The journal is full and the queue of waiting turns is at its limit.
     #[error("the journal is full")]
     JournalFull,
     /// The turn is larger than [`Store::max_turn_bytes`](super::Store::max_turn_bytes).
     #[error("the turn is larger than a journal file")]
     TurnTooLarge,
-    /// A sync failed earlier; only a restart helps.
-    #[error("the storage has failed and takes no more appends until a restart")]
+    /// An earlier sync failed. The store needs a restart.
+    #[error("storage has failed and rejects appends until the broker is restarted")]
     Faulted,
     /// There is no such log.
     #[error("no such log")]
     UnknownLog,
-    /// What is there begins further up: its deletion is under way.
+    /// The log starts at a higher offset: the requested records are being deleted.
     #[error("the records are being deleted")]
     BelowLogStart,
 }
@@ -57,82 +57,84 @@ impl From<FileError> for StorageError {
     }
 }
 
-/// What the storage tells the node.
+/// An event that the store reports to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreEvent {
     /// Every turn up to this one is persisted.
     TurnsPersisted {
-        /// The last one.
+        /// The last persisted turn.
         through: TurnId,
     },
-    /// Every turn from this one on has failed; those before it are persisted. What they changed in
-    /// memory is to be taken back.
-    /// Until this event is polled every further turn fails with them: it was made by a node that
-    /// did not know yet. The open turn is for the node to discard.
+    /// Every turn from this one on has failed, and all earlier turns are persisted. The node must
+    /// roll back the in-memory changes of the failed turns and discard the open turn.
+    ///
+    /// Until this event is polled, every further turn fails too, because the node created it
+    /// without knowing of the failure.
     TurnsFailed {
-        /// The first one.
+        /// The first failed turn.
         from: TurnId,
-        /// Why.
+        /// The cause.
         error: StorageError,
     },
-    /// A log was read.
+    /// A log was recovered.
     LogRecovered(alloc::boxed::Box<RecoveredLog>),
-    /// The metadata log is there, if it is at all, and the next log is one that only its files speak of:
-    /// [`Store::judge_logs`](super::Store::judge_logs) says which of those are the broker's. The start
-    /// waits for it.
+    /// The metadata log, if there is one, has been recovered, and the next log is known only from
+    /// its files. Recovery waits until [`Store::judge_logs`](super::Store::judge_logs) specifies
+    /// which of these logs belong to the broker.
     LogsUnjudged,
-    /// All logs were read. A [`StoreEvent::CheckpointDue`] follows; appends wait for that
+    /// All logs were recovered. A [`StoreEvent::CheckpointDue`] follows, and appends wait for that
     /// checkpoint.
     Recovered,
-    /// A [`ReadOutcome::Pending`] read has ended.
+    /// A [`ReadOutcome::Pending`] read has completed.
     ReadDone {
-        /// Which.
+        /// The read.
         id: ReadId,
-        /// As [`ReadOutcome::Ready`].
+        /// The batches, as in [`ReadOutcome::Ready`], or the error.
         result: Result<Batches, StorageError>,
     },
-    /// The node is to call [`Store::begin_checkpoint`](super::Store::begin_checkpoint).
+    /// The node must call [`Store::begin_checkpoint`](super::Store::begin_checkpoint).
     CheckpointDue,
-    /// A checkpoint describes this log: the node is to call [`Store::snapshot_taken`](super::Store::snapshot_taken).
+    /// A checkpoint needs this log's snapshot. The node must call
+    /// [`Store::snapshot_taken`](super::Store::snapshot_taken).
     SnapshotWanted {
         /// The log.
         id: PartitionId,
     },
-    /// A log's segments below `end` were replaced. Of the aborted transactions with a marker below
-    /// it these are left; what is read from here on has no others.
+    /// A log's segments below `end` were replaced by cleaned ones. Of the aborted transactions with
+    /// a marker below `end`, later reads contain only those in `aborted`.
     LogCleaned {
-        /// Which.
+        /// The log.
         id: PartitionId,
-        /// End of what was replaced.
+        /// End offset of the replaced range.
         end: Offset,
-        /// Ascending by marker.
+        /// The remaining aborted transactions, sorted by marker offset.
         aborted: Vec<AbortedTxn>,
     },
-    /// A cleaning is over; another may begin.
+    /// A cleaning run has ended, so another may begin.
     CleaningEnded {
-        /// Whose.
+        /// The log.
         id: PartitionId,
-        /// Whether it came to its end.
+        /// Whether the run completed.
         done: bool,
     },
-    /// The last checkpoint is durable; nothing is in flight.
+    /// The final checkpoint is durable and no operation is in flight.
     Stopped,
-    /// Something must not go on: a failed sync (every append fails from here on), or damage.
+    /// A fatal error: a failed sync (all further appends fail) or corruption.
     Fault(String),
 }
 
-/// The answer to [`Store::read`](super::Store::read).
+/// The result of [`Store::read`](super::Store::read).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
     /// The batches.
     Ready(Batches),
-    /// The batches are in a file; [`StoreEvent::ReadDone`] brings them.
+    /// The batches must be read from a file. [`StoreEvent::ReadDone`] delivers them.
     Pending(ReadId),
-    /// They cannot be read.
+    /// The read failed.
     Error(StorageError),
 }
 
-/// What the node adds to a log's part of a checkpoint.
+/// The per-log state that the node contributes to a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LogSnapshot {
     /// The offset up to which the snapshot describes the log.

@@ -1,7 +1,7 @@
-//! The logs of a stopped data directory, as Apache Kafka is to have them.
+//! Lists the logs of a stopped data directory in Apache Kafka's layout.
 //!
-//! Goes by the checkpoint, which a clean stop ends with. When the journal has more than that, the files
-//! lack it, and there is nothing to export yet.
+//! The export is based on the final checkpoint of a clean shutdown. If the journal has turns after
+//! the checkpoint, the segment files are incomplete and the export fails.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -13,55 +13,60 @@ use super::files::{self, Kind, SEGMENT_KINDS};
 use super::journal::frame::{Scan, Scanned};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
-/// Why a directory cannot be exported.
+/// The reason why a directory cannot be exported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExportError {
-    /// No checkpoint that can be read.
-    #[error("it has no checkpoint that can be read: start and stop `verdict serve` on it once")]
+    /// The directory has no readable checkpoint.
+    #[error(
+        "the data directory has no readable checkpoint: start and stop `verdict serve` on it once"
+    )]
     NoCheckpoint,
-    /// Turns that are in the journal alone.
-    #[error("it was not stopped cleanly: start and stop `verdict serve` on it once")]
+    /// The journal has turns that are not in the segment files.
+    #[error(
+        "the broker was not stopped cleanly: start and stop `verdict serve` on the data \
+         directory once"
+    )]
     NotStopped,
 }
 
-/// A file of a partition's folder that Apache Kafka is to have.
+/// A file to export from a partition directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportedFile {
-    /// What its name is.
+    /// The file name in the data directory.
     pub source: String,
-    /// What it is to be.
+    /// The file name in Apache Kafka's directory.
     pub target: String,
-    /// Bytes of it that count.
+    /// The number of valid bytes.
     pub size: u64,
-    /// Whether nobody writes to it any more.
+    /// Whether the file is a closed segment, which is never written again.
     pub is_closed: bool,
 }
 
-/// A log.
+/// A log to export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportedLog {
-    /// Its identity.
+    /// The topic id and partition index.
     pub id: PartitionId,
-    /// Its name.
+    /// The topic name and partition index.
     pub topic: TopicPartition,
-    /// The offset of its first record.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The offset behind its last.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Where its cleaner came to; 0 when it never was here.
+    /// The cleaner's checkpoint offset, or 0 if the log was never cleaned.
     pub clean_end: Offset,
-    /// The epoch of its leader.
+    /// The latest leader epoch.
     pub leader_epoch: i32,
-    /// It was found damaged, or its records are elsewhere.
+    /// Whether the log is corrupt or its records are remote.
     pub is_damaged: bool,
-    /// Its files.
+    /// The files to export.
     pub files: Vec<ExportedFile>,
 }
 
-/// The logs of a directory with these checkpoint and journal files.
+/// Returns the logs of a data directory, given the contents of its checkpoint and journal files.
 ///
 /// # Errors
-/// [`ExportError`] when its files do not hold all of them.
+/// [`ExportError`] if there is no readable checkpoint, or the journal has later turns.
 pub fn logs(checkpoints: &[Bytes], journals: Vec<Bytes>) -> Result<Vec<ExportedLog>, ExportError> {
     let images = checkpoints.iter().filter_map(|bytes| Image::decode(bytes));
     let image = images.max_by_key(|image| image.sequence).ok_or(ExportError::NoCheckpoint)?;
@@ -81,7 +86,7 @@ impl From<LogImage> for ExportedLog {
     fn from(image: LogImage) -> Self {
         let mut files = Vec::new();
         let count = image.segments.len();
-        // The files of those that are wholly deleted may have gone since the log was described.
+        // Segments entirely below the log start offset may have been deleted since the checkpoint.
         let gone = image.segments.iter().skip(1).take_while(|next| next.base <= image.log_start);
         for (at, segment) in image.segments.iter().enumerate().skip(gone.count()) {
             files.extend(files_of(segment, at + 1 < count));
@@ -113,7 +118,7 @@ fn files_of(segment: &SegmentImage, is_closed: bool) -> impl Iterator<Item = Exp
         .zip(sizes)
         .filter(|(kind, size)| *size > 0 || *kind != Kind::TxnIndex)
         .map(move |(kind, size)| ExportedFile {
-            // A cleaning's files may still have its names.
+            // A cleaned segment may still have its temporary file names.
             source: if cleaned {
                 kind.cleaned_path("", base).name().to_string()
             } else {
@@ -129,7 +134,7 @@ fn name(kind: Kind, offset: Offset) -> String {
     kind.path("", offset).name().to_string()
 }
 
-/// The journal's files.
+/// The names of the journal files.
 pub const JOURNAL_FILES: [&str; 2] = files::JOURNAL;
 
 #[cfg(test)]
@@ -137,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn segments_below_the_start_of_a_log_are_not_exported() {
+    fn segments_below_log_start_offset_are_not_exported() {
         let segments =
             [0, 5, 9].map(|base| SegmentImage { size: 100, ..SegmentImage::empty(base) }).into();
         let empty = LogImage::empty(PartitionId::METADATA, "t".into(), 100);

@@ -1,33 +1,36 @@
-//! How much the storage has on its hands, for whoever decides which request comes next.
+//! Load indicators that the request scheduler uses for backpressure.
 //!
-//! Nothing here changes an answer. One rule holds: the storage is only writing, full or crowded while a file
-//! operation is under way, so whoever keeps a request back for that gets a result to look again at.
+//! They never affect the content of a response. `is_writing`, `is_full` and `is_crowded` are true
+//! only while a file operation is in flight, so a scheduler that delays a request because of them
+//! is always woken by a result.
 
 use super::{Purpose, Store};
 use crate::io::Ticket;
 
-/// The last sixteenth of a journal file is for small turns, while a checkpoint makes room.
+/// The last sixteenth of a journal file is reserved for small turns while a checkpoint frees space.
 const RESERVE_PARTS: u64 = 16;
-/// Batches that are not in their segments yet may take so much of a journal file beyond the cache.
+/// Batches not yet written to their segments may exceed the cache by this fraction of a journal
+/// file.
 const UNWRITTEN_PARTS: u64 = 16;
 
-/// What the storage is busy with.
+/// The store's current load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// A turn that ends now has to wait for a write of earlier ones.
+    /// A turn that ends now must wait for the write of earlier turns.
     pub is_writing: bool,
-    /// Bytes of large batches that may still wait for it, if much waits already.
+    /// Bytes of large batches that may still be queued for the journal. `None` while the queue is
+    /// short.
     pub waiting_room_bytes: Option<u64>,
-    /// Large batches would use up the journal before a checkpoint has made room.
+    /// Large batches would fill the journal before the running checkpoint frees space.
     pub is_full: bool,
-    /// Batches pile up in memory, in front of their segments.
+    /// Batches are accumulating in memory faster than they are written to their segments.
     pub is_crowded: bool,
-    /// Requests wait for syncs other than the journal's, or soon will.
+    /// Requests are waiting, or soon will be, for syncs other than the journal's.
     pub is_pressed: bool,
 }
 
 impl Store {
-    /// What it is busy with.
+    /// Returns the current load.
     #[must_use]
     pub fn load(&self) -> Load {
         let (file, room) = (self.config.journal_bytes, self.journal.room_bytes());
@@ -35,7 +38,7 @@ impl Store {
         let is_full = checkpoint.is_some() && room < file / RESERVE_PARTS;
         let is_crowded =
             self.writing.in_flight > 0 && self.logs.cache.excess_bytes() > file / UNWRITTEN_PARTS;
-        // One of very many files needs all the time that the journal gives it.
+        // A checkpoint of very many files needs all the time until the journal fills.
         let is_long = checkpoint.is_some_and(|checkpoint| checkpoint.has_logs_to_come());
         let is_working = !self.out.in_flight.is_empty();
         let waiting = self.journal.waiting_bytes();
@@ -51,7 +54,7 @@ impl Store {
         }
     }
 
-    /// Whether turns are persisted when this operation succeeds.
+    /// Returns whether this operation is a journal write, whose success persists turns.
     #[must_use]
     pub fn persists_turns(&self, ticket: Ticket) -> bool {
         self.out.in_flight.get(&ticket) == Some(&Purpose::Journal)

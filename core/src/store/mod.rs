@@ -1,21 +1,21 @@
-//! The storage of a node's logs. Its rooms, from the ground up:
+//! The storage engine for a node's logs. Its modules, from the bottom up:
 //!
-//! | room | holds |
+//! | module | contents |
 //! |---|---|
-//! | `files` | names and formats of the small files |
-//! | `log` | one log in memory: segments, recent batches, what is durable of it |
-//! | `journal` | turns as frames, and the two files they go to |
-//! | `writing` | batches on their way into segment files, and files that are to go |
-//! | `checkpoint` | segments made durable, so that the journal can go round |
-//! | `reading` | batches for whoever asks |
-//! | `cleaning` | compaction |
-//! | `copies` | segments that go because a bucket has their batches |
-//! | `load` | how much it has on its hands |
-//! | `start` | from files to logs |
-//! | `import` | Apache Kafka's files described as a checkpoint would |
-//! | `export` | a checkpoint's logs as Apache Kafka has them |
+//! | `files` | file names, and the formats of the small files |
+//! | `log` | in-memory state of one log: segments, cached batches, durability |
+//! | `journal` | encodes turns as frames and writes them to the two journal files |
+//! | `writing` | writes batches to segment files and deletes obsolete files |
+//! | `checkpoint` | syncs segments so that a journal file can be reused |
+//! | `reading` | serves reads |
+//! | `cleaning` | log compaction |
+//! | `segment_cache` | evicts local segments whose batches are in the bucket |
+//! | `backpressure` | load indicators for the request scheduler |
+//! | `recovery` | loads the logs from disk at startup |
+//! | `import` | builds a checkpoint from Apache Kafka's files |
+//! | `export` | lists a checkpoint's logs in Apache Kafka's layout |
 //!
-//! A sans-IO machine: it emits file operations and takes their results, and performs none.
+//! The store is a sans-IO state machine: it emits file operations and consumes their results.
 //!
 //! ```text
 //!  append ──► open turn ──► journal (one write, one sync, many turns)
@@ -24,15 +24,17 @@
 //!           cache ◄── log in memory ──► segment files (page cache) ──► checkpoint (synced)
 //! ```
 //!
-//! Rules:
-//! * A change of a log exists when its turn is persisted in the journal; never before.
-//! * After a crash the state is a prefix of the turns that holds every persisted one. A turn whose
-//!   write failed may be there as long as no later one was persisted: its caller was told "maybe".
-//! * Segments, indexes and snapshots may be anything above what the checkpoint says, and are cut
-//!   back to it at the start; the journal holds the rest. So no crash, also none during recovery,
-//!   does harm.
-//! * A failed sync is believed (fsyncgate): the store faults, and a restart reads the journal.
-//! * Damage below the checkpoint is found and never served (as in KAFKA-10614).
+//! Invariants:
+//! * A change to a log takes effect only when its turn is persisted in the journal.
+//! * The state after a crash is a prefix of the turns that includes every persisted turn. A turn
+//!   whose write failed may be included, as long as no later turn was persisted. Its outcome was
+//!   reported to the caller as unknown.
+//! * Beyond what the checkpoint records, the contents of segments, indexes and snapshots are
+//!   undefined. Recovery truncates them to the checkpoint and replays the journal, so a crash at
+//!   any point is safe, including during recovery.
+//! * A failed fsync is fatal and is never retried (fsyncgate). The store stops accepting appends,
+//!   and a restart replays the journal.
+//! * Corruption below the checkpoint is detected and never served (as in KAFKA-10614).
 
 mod checkpoint;
 mod cleaning;
@@ -79,37 +81,37 @@ use crate::mark;
 use crate::time::{Now, Timestamp};
 use crate::types::PartitionId;
 
-/// What a file operation in flight is for.
+/// The purpose of an in-flight file operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Purpose {
     Journal,
-    /// Batches that go to their segments in front of a journal write.
+    /// Direct segment writes that precede a journal write.
     SegmentFirst,
     Writeback(PartitionId),
     Removal,
-    /// In front of this many removals.
+    /// A sync that must precede this many removals.
     RemovalSync(usize),
-    /// Of the cleaning with this number.
+    /// An operation of the cleaning run with this number.
     Cleaning(u64),
     Read(ReadId),
     Checkpoint,
     Start,
-    /// A folder moves aside.
+    /// The rename that moves an unknown directory aside.
     SetAside,
-    /// And that is made durable.
+    /// The sync that makes this rename durable.
     SetAsideSync,
-    /// Nobody waits for it.
+    /// Best-effort cleanup. The result is ignored.
     Tidy,
 }
 
-/// Failed writes, to be tried again.
+/// Retry state for failed writes.
 #[derive(Clone, Copy, Debug)]
 struct Retries {
     at: Option<Timestamp>,
     last_error: StorageError,
 }
 
-/// What is to be polled, and what is under way outside.
+/// Operations and events not yet polled, and the operations in flight.
 #[derive(Clone, Debug)]
 struct Outbox {
     next_ticket: u64,
@@ -120,16 +122,16 @@ struct Outbox {
 
 /// The log storage of a node.
 ///
-/// The node calls [`Store::append`] and its siblings during a turn, [`Store::end_turn`] after it,
-/// and [`Store::flush`] when it has nothing else to do; then it polls operations and events until
-/// there are none.
+/// The node calls [`Store::append`] and the other mutators during a turn, [`Store::end_turn`] at
+/// its end, and [`Store::flush`] when it is idle. It then polls operations and events until there
+/// are none.
 #[derive(Clone, Debug)]
 pub struct Store {
     config: StoreConfig,
     phase: Phase,
-    /// The last checkpoint is wanted.
+    /// Shutdown was requested, so a final checkpoint is due.
     stopping: bool,
-    /// A sync failed: nothing is appended any more.
+    /// A sync failed. All further appends are rejected.
     faulted: bool,
     journal: Journal,
     logs: Logs,
@@ -144,7 +146,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// A storage that has read nothing yet.
+    /// Creates a store. No file is read until [`Store::start`].
     #[must_use]
     pub fn new(config: StoreConfig) -> Self {
         Self {
@@ -179,22 +181,22 @@ impl Store {
         }
     }
 
-    /// Emits a journal write for the turns that wait, unless one is in flight. To be called
-    /// whenever the node has worked off an input.
+    /// Emits a journal write for the queued turns, unless one is in flight. Call this after the
+    /// node has processed an input.
     pub fn flush(&mut self) {
         self.write_journal();
         self.pump();
     }
 
-    /// The last turn that has ended, and the last one that is persisted. A start that has read the
-    /// journal has turns, and those persisted are the ones it found.
+    /// Returns the last ended turn and the last persisted turn. After recovery has read the
+    /// journal, the turns that it found count as persisted.
     #[must_use]
     pub const fn turns(&self) -> (TurnId, TurnId) {
         (TurnId(self.journal.ended()), TurnId(self.journal.persisted()))
     }
 
-    /// Asks for the last checkpoint; ends with [`StoreEvent::Stopped`] after it. Turns that wait
-    /// are written first.
+    /// Begins shutdown: writes the queued turns and a final checkpoint, then emits
+    /// [`StoreEvent::Stopped`].
     pub fn stop(&mut self) {
         self.stopping = true;
         self.checkpoints.root_dirty = true;
@@ -204,12 +206,12 @@ impl Store {
         self.pump();
     }
 
-    /// The next file operation.
+    /// Returns the next file operation.
     pub fn poll_op(&mut self) -> Option<(Ticket, FileOp)> {
         self.out.ops.pop_front()
     }
 
-    /// The next event.
+    /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<StoreEvent> {
         let event = self.out.events.pop_front()?;
         if matches!(event, StoreEvent::TurnsFailed { .. }) {
@@ -218,18 +220,18 @@ impl Store {
         Some(event)
     }
 
-    /// Whether [`Store::poll_event`] has something to say.
+    /// Returns whether [`Store::poll_event`] would return an event.
     #[must_use]
     pub fn has_events(&self) -> bool {
         !self.out.events.is_empty()
     }
 
-    /// Forgets what was appended since the last turn ended: it builds on turns that failed.
+    /// Discards the open turn. Used when it depends on turns that failed.
     pub fn discard_open_turn(&mut self) {
         self.journal.discard_open_turn();
     }
 
-    /// Takes the result of an operation.
+    /// Handles the result of a file operation.
     pub fn done(&mut self, now: Now, ticket: Ticket, result: FileResult) {
         match self.out.in_flight.remove(&ticket) {
             Some(Purpose::Journal) => self.journal_done(&result),
@@ -248,7 +250,7 @@ impl Store {
         self.pump();
     }
 
-    /// When [`Store::tick`] is wanted.
+    /// Returns when [`Store::tick`] should next be called.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let due = (self.has_changes() && self.may_checkpoint())
@@ -256,7 +258,7 @@ impl Store {
         [self.retries.at, due].into_iter().flatten().min()
     }
 
-    /// A point of time that [`Store::next_timeout`] named has passed.
+    /// Handles the expiry of the deadline returned by [`Store::next_timeout`].
     pub fn tick(&mut self, now: Now) {
         if self.retries.at.is_some_and(|at| at <= now.at) {
             self.retries.at = None;
@@ -287,7 +289,7 @@ impl Store {
         }
     }
 
-    /// Everything that can go on by itself does.
+    /// Advances all background work: write-back, checkpoint and cleaning.
     fn pump(&mut self) {
         self.write_back();
         self.run_checkpoint();
@@ -307,7 +309,7 @@ impl Store {
         }
     }
 
-    /// Nothing is appended any more until a restart.
+    /// Handles a fatal error. All appends are rejected until a restart.
     fn fault(&mut self, reason: String) {
         mark!(StoreSyncFailed);
         self.faulted = true;
@@ -321,7 +323,7 @@ impl Store {
         }
     }
 
-    /// A write failed and is to be tried again.
+    /// Schedules a retry after a failed write.
     fn retry_later(&mut self, now: Timestamp, error: FileError) {
         self.retries.last_error = error.into();
         self.retries.at.get_or_insert(now.after_ms(self.config.retry_ms));

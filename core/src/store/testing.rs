@@ -1,4 +1,4 @@
-//! Batches and a disk for the tests of this folder.
+//! Batch builders and a fake disk for the store tests.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -11,19 +11,19 @@ use crate::io::{FileError, FileOp, FileOutcome, FileResult};
 use crate::store::log::block::Block;
 use crate::types::Offset;
 
-/// A good batch of plain records, each with `value`.
+/// Builds a valid non-transactional batch in which every record has `value`.
 pub(super) fn batch(base_offset: Offset, records: i32, value: &[u8]) -> Block {
     batch_at(base_offset, records, value, 1_000)
 }
 
-/// The same with a timestamp in ms.
+/// Like `batch`, with a timestamp in ms.
 pub(super) fn batch_at(base_offset: Offset, records: i32, value: &[u8], ms: i64) -> Block {
     let mut body = BytesMut::new();
     for delta in 0..records {
         let mut record = BytesMut::new();
         record.put_slice(&[0, 0]);
         put_varint(&mut record, i64::from(delta));
-        // A key of its own, so that cleaning leaves it.
+        // Use a unique key so that compaction retains the record.
         put_varint(&mut record, 8);
         record.put_i64(base_offset + i64::from(delta));
         put_varint(&mut record, value.len() as i64);
@@ -35,7 +35,7 @@ pub(super) fn batch_at(base_offset: Offset, records: i32, value: &[u8], ms: i64)
     seal(base_offset, records, 0, ms, &body)
 }
 
-/// A transaction marker of producer 7.
+/// Builds a transaction marker for producer 7.
 pub(super) fn marker(base_offset: Offset, commit: bool, coordinator_epoch: i32) -> Block {
     let mut record = BytesMut::new();
     record.put_slice(&[0, 0, 0, 8, 0, 0, 0, u8::from(commit), 12, 0, 0]);
@@ -88,16 +88,16 @@ fn put_varint(out: &mut BytesMut, value: i64) {
     out.put_u8(rest as u8);
 }
 
-/// Bytes that a crash tears.
+/// Granularity of torn writes in a crash.
 const SECTOR: usize = 512;
 
 #[derive(Clone, Debug, Default)]
 struct FakeFile {
     live: Vec<u8>,
     durable: Vec<u8>,
-    /// Writes and cuts since the last sync, in order.
+    /// Writes and truncations since the last sync, in order.
     unsynced: Vec<Change>,
-    /// Whether its folder was synced since it got its name.
+    /// Whether the parent directory has been synced since the file was created or renamed.
     synced_name: bool,
 }
 
@@ -132,16 +132,16 @@ impl Change {
     }
 }
 
-/// A disk in memory. What was not synced may be lost at a crash: writes in any subset of their
-/// sectors, creations, renames and removals in any subset of files.
+/// An in-memory disk. A crash may lose anything unsynced: any subset of a write's sectors, and any
+/// subset of file creations, renames and removals.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FakeDisk {
     files: BTreeMap<String, FakeFile>,
     folders: BTreeSet<String>,
-    /// Names as of the last sync of their folder.
+    /// Directory entries as of the last sync of their directory.
     durable_names: BTreeMap<String, FakeFile>,
-    /// Those of them that are in folders which were removed: once the parent is synced they are
-    /// gone, also when a folder of that name is there again.
+    /// Durable entries inside removed directories. They disappear when the parent is synced, even
+    /// if a directory of the same name has been created since.
     removed: BTreeSet<String>,
 }
 
@@ -219,7 +219,7 @@ impl FakeDisk {
         }
     }
 
-    /// The power goes: what was not synced survives where `keep` says so.
+    /// Simulates a power loss. `keep` decides which unsynced changes survive.
     pub(super) fn crash(&mut self, mut keep: impl FnMut() -> bool) {
         let mut after: BTreeMap<String, FakeFile> = BTreeMap::new();
         let names: BTreeSet<String> =
@@ -227,7 +227,7 @@ impl FakeDisk {
         for name in names {
             let (live, durable) = (self.files.get(&name), self.durable_names.get(&name));
             let file = match (live, durable) {
-                // The same file, or a new one of that name, or a removal: old or new.
+                // An unchanged entry survives. After a creation or removal, either state may.
                 (Some(live), Some(_)) if live.synced_name => Some(live),
                 (live, durable) => {
                     if keep() {
@@ -255,12 +255,12 @@ impl FakeDisk {
         self.removed.clear();
     }
 
-    /// A file's bytes as a reader sees them.
+    /// Returns the current contents of a file.
     pub(super) fn file(&self, path: &str) -> Option<&[u8]> {
         self.files.get(path).map(|file| &file.live[..])
     }
 
-    /// Changes durable bytes behind the back of everyone.
+    /// Corrupts the durable contents of a file without the store's knowledge.
     pub(super) fn damage(&mut self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let file = self.files.get_mut(path).unwrap();
         change(&mut file.live);
@@ -268,7 +268,7 @@ impl FakeDisk {
         file.unsynced.clear();
     }
 
-    /// All files below a folder.
+    /// Returns the paths of all files.
     pub(super) fn paths(&self) -> impl Iterator<Item = &String> {
         self.files.keys()
     }
@@ -283,7 +283,8 @@ impl FakeDisk {
         self.files.keys().filter_map(|path| path.strip_prefix(&prefix)).map(String::from).collect()
     }
 
-    /// Durable at once, which is more than is promised.
+    /// Renames a directory. The rename is durable immediately, which is stronger than the real
+    /// guarantee.
     fn rename_folder(&mut self, source: &str, target: &str) {
         self.folders.insert(target.to_string());
         for files in [&mut self.files, &mut self.durable_names] {
@@ -316,7 +317,7 @@ impl FakeDisk {
         let inside = |path: &str| path.rsplit_once('/').map_or("", |(folder, _)| folder) == folder;
         self.durable_names.retain(|path, _| !inside(path) || self.files.contains_key(path));
         if folder.is_empty() {
-            // The removal of a folder is an entry of its parent.
+            // Removing a directory changes its parent, so syncing the parent makes it durable.
             for path in core::mem::take(&mut self.removed) {
                 self.durable_names.remove(&path);
             }

@@ -1,5 +1,5 @@
-//! Turns: what a node changes in one goes into the journal as one frame, and into memory when that
-//! is persisted.
+//! The store's mutating API. All changes in a turn are written to the journal as one frame, and are
+//! applied in memory once the frame is persisted.
 
 use alloc::collections::btree_map;
 
@@ -15,24 +15,24 @@ use crate::partition::AbortedTxn;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 impl Store {
-    /// Creates an empty log with the open turn.
+    /// Creates an empty log in the open turn.
     pub fn create_log(&mut self, id: PartitionId, topic: &TopicPartition, segment_bytes: u32) {
         self.journal.push(Entry::Create { id, topic: topic.topic.clone(), segment_bytes });
     }
 
-    /// Deletes a log with the open turn; its files go after the turn is persisted.
+    /// Deletes a log in the open turn. Its files are removed after the turn is persisted.
     pub fn delete_log(&mut self, id: PartitionId) {
         self.journal.push(Entry::Delete { id });
     }
 
-    /// Moves a log's first readable offset up with the open turn (DeleteRecords, retention);
-    /// segments wholly below it are removed after the turn is persisted.
+    /// Advances the log start offset in the open turn (DeleteRecords, retention). Segments entirely
+    /// below it are removed after the turn is persisted.
     pub fn move_log_start(&mut self, id: PartitionId, offset: Offset) {
         self.journal.push(Entry::LogStart { id, offset });
     }
 
-    /// Says at which size, and at which distance in time (ms), a log's segments are closed, for
-    /// appends from here on.
+    /// Sets the size and the time span (ms) at which a log's segments roll. Applies to later
+    /// appends.
     pub fn set_segment_limits(&mut self, id: PartitionId, segment_bytes: u32, segment_ms: i64) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         log.limits.segment_ms = segment_ms;
@@ -42,8 +42,8 @@ impl Store {
         }
     }
 
-    /// Where a log may begin when what `retention.ms` and `retention.bytes` do not keep goes
-    /// (-1: keep all); `None` when nothing is to be done. [`Store::move_log_start`] does it.
+    /// Returns the log start offset that `retention.ms` and `retention.bytes` allow (-1 means
+    /// unlimited), or `None` if there is nothing to delete. Pass it to [`Store::move_log_start`].
     pub fn retained_from(
         &mut self,
         id: PartitionId,
@@ -56,7 +56,7 @@ impl Store {
         log.retained_from(now_ms, retention_ms, retention_bytes, high_watermark)
     }
 
-    /// Appends a batch to a log with the open turn. Offsets rise; the caller assigned them.
+    /// Appends a batch to a log in the open turn. The caller assigns increasing offsets.
     pub fn append(&mut self, id: PartitionId, batch: StoredBatch) {
         self.append_block(id, batch.into());
     }
@@ -65,7 +65,7 @@ impl Store {
         self.journal.push(Entry::Append { id, block });
     }
 
-    /// Ends the open turn; `Some` when it changed anything. Its end comes as
+    /// Ends the open turn, and returns its id if it changed anything. The outcome is reported as
     /// [`StoreEvent::TurnsPersisted`] or [`StoreEvent::TurnsFailed`].
     pub fn end_turn(&mut self) -> Option<TurnId> {
         let turn = self.journal.end_turn();
@@ -73,26 +73,28 @@ impl Store {
         turn
     }
 
-    /// Bytes a turn may take in the journal; a larger one fails whole.
+    /// Returns the maximum size of a turn in the journal. A larger turn fails entirely.
     #[must_use]
     pub fn max_turn_bytes(&self) -> u64 {
         self.journal.max_turn_bytes()
     }
 
-    /// Bytes the open turn takes in the journal so far. A batch adds its size and 33.
+    /// Returns the current size of the open turn in the journal. A batch adds its size plus 33
+    /// bytes.
     #[must_use]
     pub fn turn_bytes(&self) -> u64 {
         self.journal.turn_bytes()
     }
 
-    /// Whether there is such a log, served or too damaged to be. What is damaged must never be
-    /// taken for missing, and made anew.
+    /// Returns whether the log exists, even if it is too corrupt to serve. A corrupt log must never
+    /// be treated as missing and recreated.
     #[must_use]
     pub fn holds(&self, id: PartitionId) -> bool {
         self.logs.by_id.contains_key(&id) || self.logs.damaged.contains(&id)
     }
 
-    /// Whether nothing is on its way to the files that a new log of this id and name would have.
+    /// Returns whether a log with this id and name can be created: it does not exist, and no
+    /// pending operation touches its files.
     #[must_use]
     pub fn is_free(&self, id: PartitionId, topic: &TopicPartition) -> bool {
         let folder = files::folder(topic);
@@ -104,13 +106,13 @@ impl Store {
             && !self.reads.pending.values().any(|read| read.is_of(id))
     }
 
-    /// First readable offset and offset of the next record, as persisted.
+    /// Returns the persisted log start offset and log end offset.
     #[must_use]
     pub fn log_range(&self, id: PartitionId) -> Option<(Offset, Offset)> {
         self.logs.by_id.get(&id).map(|log| (log.log_start, log.log_end))
     }
 
-    /// Bytes of a log's segments (DescribeLogDirs).
+    /// Returns the total size of a log's segments (DescribeLogDirs).
     #[must_use]
     pub fn log_bytes(&self, id: PartitionId) -> u64 {
         let Some(log) = self.logs.by_id.get(&id) else { return 0 };
@@ -118,8 +120,8 @@ impl Store {
         elsewhere + log.segments.iter().map(|segment| segment.size).sum::<u64>()
     }
 
-    /// Adds an entry to a log's transaction index. To be called when the marker is persisted,
-    /// before the next [`Store::snapshot_taken`]; one that is there already is skipped.
+    /// Adds an entry to a log's transaction index, skipping duplicates. Call this once the marker
+    /// is persisted, before the next [`Store::snapshot_taken`].
     pub fn record_aborted(&mut self, id: PartitionId, aborted: &AbortedTxn) {
         if self.logs.by_id.get_mut(&id).is_some_and(|log| log.record_aborted(aborted)) {
             self.checkpoints.dirty.insert(id);
@@ -141,18 +143,18 @@ impl Store {
         self.report_failed_turns();
     }
 
-    /// Takes a persisted change into memory.
+    /// Applies a persisted entry to the in-memory state.
     pub(super) fn apply(&mut self, entry: Entry) {
         match entry {
             Entry::Append { id, block } => {
-                // A log that an earlier turn deleted takes nothing any more.
+                // Ignore appends to a log that an earlier turn deleted.
                 let Some(log) = self.logs.by_id.get_mut(&id) else { return };
                 self.logs.cache.added(id, &block);
                 let rolls = log.append(block, self.config.index_interval_bytes);
                 log.keep_boundary(self.config.unread_bytes_min);
                 if rolls {
                     mark!(SegmentRolled);
-                    // A cleaning and the log's start wait for a closed segment's end.
+                    // Cleaning and segment deletion wait until a closed segment is fully written.
                     self.write_now(id);
                 }
                 self.checkpoints.dirty.insert(id);
@@ -160,7 +162,7 @@ impl Store {
                 self.evict();
             }
             Entry::Refer { id, at, block } => {
-                // Without the batch it is one that the start found in its segment.
+                // `block` is `None` if recovery found the batch in its segment.
                 if let Some(block) = block {
                     self.apply_referred(id, at.location, block);
                 }
@@ -194,9 +196,9 @@ impl Store {
         }
     }
 
-    /// A folder belongs to the newest log of its name: an older one is gone, also when the turn
-    /// that was to delete it failed (found by verdict-sim: at the next start its removal took the
-    /// new log's files along).
+    /// Deletes an older log that uses the same directory. A directory belongs to the newest log
+    /// with its name, even if the turn that deleted the older log failed. (Found by verdict-sim:
+    /// removing the older log on the next startup also removed the new log's files.)
     fn delete_namesake(&mut self, id: PartitionId, topic: &TopicPartition) {
         if let Some(&other) = self.logs.folders.get(&files::folder(topic))
             && other != id

@@ -1,4 +1,4 @@
-//! A changed log's files in a checkpoint: what is written to them, and what is to be synced.
+//! Determines which files of a dirty log a checkpoint must write and sync.
 
 use alloc::vec::Vec;
 
@@ -15,18 +15,18 @@ use crate::store::log::sync_set::SyncSet;
 use crate::store::log::{Folder, Log};
 use crate::types::Offset;
 
-/// A log as it was when it was described.
+/// The state of a log as captured for a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LogFiles {
     pub(crate) image: LogImage,
-    /// The snapshot file to be written, and whether there is one of that name.
+    /// The snapshot to write, and whether a file with its name already exists.
     snapshot: Option<(Bytes, bool)>,
-    /// The leader epoch file to be written.
+    /// The leader epoch file to write.
     leader_epochs: Option<Bytes>,
 }
 
 impl LogFiles {
-    /// Describes a log as it is now, for the checkpoint file too.
+    /// Captures the log's current state and updates its entry for the checkpoint file.
     pub(crate) fn describe(log: &mut Log, snapshot: Option<LogSnapshot>) -> Self {
         let end = log.log_end;
         let (mut to_write, mut epochs_text) = (None, None);
@@ -34,8 +34,9 @@ impl LogFiles {
         let mut named = log.durable.snapshot.filter(|old| old.offset == end);
         if let Some(taken) = snapshot {
             if named.is_some() {
-                // The last checkpoint speaks of that file: it is not written over. The same
-                // records lead to the same producers, but for those that were forgotten since.
+                // The last checkpoint references this file, so it must not be overwritten. The same
+                // records give the same producer state, apart from producers that have since
+                // expired.
                 mark!(SnapshotKept);
             } else if taken.offset == end {
                 let length = u32::try_from(taken.bytes.len()).unwrap_or(u32::MAX);
@@ -57,8 +58,8 @@ impl LogFiles {
         Self { image, snapshot: to_write, leader_epochs: epochs_text }
     }
 
-    /// What is to be written besides the segments, which hold what the image says. Adds what is to
-    /// be synced.
+    /// Returns the writes for the log's files other than the segments, which must already be
+    /// written. Adds the files to sync to `set`.
     pub(crate) fn write(&mut self, log: &Log, set: &mut SyncSet) -> Vec<FileOp> {
         let folder = log.folder.name.as_str();
         let mut ops = Vec::new();
@@ -87,7 +88,7 @@ impl LogFiles {
         {
             let path = Kind::Snapshot.path(folder, image.offset);
             if is_there {
-                // Of a try that failed, and maybe longer. No checkpoint speaks of it.
+                // The file is from a failed attempt and may be longer. No checkpoint references it.
                 ops.push(FileOp::Remove { path: path.clone() });
             }
             ops.push(write(path.clone(), 0, bytes));
@@ -104,7 +105,7 @@ impl LogFiles {
         ops
     }
 
-    /// Takes note that the files are durable as the image says.
+    /// Records that the log's files are durable up to the captured state.
     pub(crate) fn made_durable(&self, log: &mut Log) {
         log.folder.state = Folder::Present { durable: true };
         log.durable.snapshot = self.image.snapshot;
@@ -123,7 +124,7 @@ impl LogFiles {
     }
 }
 
-/// The base offset in a path of an operation on a segment's file.
+/// Returns the base offset of the segment that an operation targets, if any.
 pub(crate) fn segment_of(op: &FileOp) -> Option<Offset> {
     let (FileOp::Write { path, .. } | FileOp::Remove { path }) = op else { return None };
     let (_, name) = path.as_str().rsplit_once('/')?;
@@ -132,13 +133,13 @@ pub(crate) fn segment_of(op: &FileOp) -> Option<Offset> {
 
 fn write_index(path: &FilePath, position: u64, new: Bytes, ops: &mut Vec<FileOp>) {
     if position == 0 {
-        // What an earlier life left may be longer.
+        // A file left by an earlier run may be longer.
         ops.push(FileOp::Remove { path: path.clone() });
     }
     ops.push(write(path.clone(), position, new));
 }
 
-/// A file in place of the old one. Adds it to what is to be synced.
+/// Replaces a file by rename and adds it to the files to sync.
 fn replace(path: FilePath, text: Bytes, ops: &mut Vec<FileOp>, set: &mut SyncSet) {
     ops.extend(replace_ops(path.clone(), text, false, Lane::Data));
     set.files.push(path);

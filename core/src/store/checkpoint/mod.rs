@@ -1,18 +1,18 @@
-//! Checkpoints: segments, indexes and snapshots made durable, so that the journal can go round.
+//! Checkpoints make segments, indexes and snapshots durable so that journal files can be reused.
 //!
-//! 1. The turn that is persisted now is the one the journal will be replayed from.
-//! 2. Log after log, [`LOGS_IN_WORK_MAX`] at a time: the node gives a snapshot, the log is
-//!    described as it is at that moment, what it lacks is written to its files. Nothing is synced.
-//! 3. One sync makes all of it durable, the folders too. When there is very much, a sync after each
-//!    `sync_files_max` files goes before: what waits for the device meanwhile waits less long.
-//! 4. The checkpoint file is written beside the old one, synced, renamed, its folder synced; and a
-//!    copy of it, for the day on which one of them rots. Only then are journal files used again.
+//! 1. The last persisted turn is recorded. Recovery replays the journal after it.
+//! 2. For each dirty log, [`LOGS_IN_WORK_MAX`] at a time: the node provides a snapshot, the log's
+//!    current state is captured, and missing data is written to its files. Nothing is synced yet.
+//! 3. One sync makes all files and directories durable. A large checkpoint also syncs after every
+//!    `sync_files_max` files, which shortens the stall of other I/O on the device.
+//! 4. The checkpoint file and a redundant copy are written to temporary files, synced and renamed,
+//!    and the directory is synced. Only then are journal files reused.
 //!
-//! A log that is described later than the turn of step 1 holds more than that turn: replaying the
-//! journal passes over what a log has already. So nothing in here looks at all logs in one go, and
-//! requests are served in between. A crash anywhere leaves the old checkpoint or the new one, and
-//! the journal still holds what the old one needs; files are only added to, or replaced by a rename,
-//! as long as the old one speaks of them.
+//! A log captured after step 1 may include later turns, which replay skips. The checkpoint
+//! therefore never has to visit all logs at once, and requests are served in between. A crash at
+//! any point leaves either the old checkpoint or the new one, and the journal still has everything
+//! that the old one needs. Files that the old checkpoint references are only appended to or
+//! replaced by rename.
 
 mod log_files;
 
@@ -36,58 +36,60 @@ use crate::store::log::{Folder, Log};
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
 
-/// Logs that are asked about, or wait for their segment, at most.
+/// Maximum number of logs that are waiting for a snapshot or for a segment write.
 const LOGS_IN_WORK_MAX: usize = 16;
-/// Operations of a checkpoint under way at most, but for those of one log.
+/// Maximum number of checkpoint operations in flight. One log's operations may exceed it.
 const OPS_IN_FLIGHT_MAX: usize = 64;
-/// Snapshots kept per log, as Apache Kafka keeps them.
+/// Number of producer snapshots retained per log, as in Apache Kafka.
 const SNAPSHOTS_KEPT: usize = 2;
 
-/// The checkpoint in progress, and what the next one is for.
+/// The checkpoint in progress, and the changes that the next one must cover.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
     pub(crate) current: Option<Box<Checkpoint>>,
-    /// Logs that changed since the last one began.
+    /// Logs that have changed since the last checkpoint began.
     pub(crate) dirty: BTreeSet<PartitionId>,
-    /// Something other than a log's contents changed: a log was deleted, a start is to be made.
+    /// The checkpoint file must be rewritten even if no log is dirty, e.g. after a log deletion or
+    /// at startup.
     pub(crate) root_dirty: bool,
-    /// The node was told that one is due.
+    /// `CheckpointDue` has been emitted.
     pub(crate) asked: bool,
-    /// The last one failed.
+    /// The last checkpoint failed and must be retried.
     pub(crate) again: bool,
-    /// When the last one was durable.
+    /// When the last checkpoint became durable.
     pub(crate) last_at: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
-    /// Changed logs are described and their files written.
+    /// Capturing the dirty logs and writing their files.
     Logs,
-    /// One sync for all of them is under way. What the checkpoint file will say is fixed.
+    /// The sync of all logs is in flight. Holds the final contents of the checkpoint file.
     Sync(Bytes),
-    /// The checkpoint file: what is left to do, one after the other.
+    /// Writing the checkpoint files. Holds the remaining operations, which run sequentially.
     Root(VecDeque<(RootStep, FileOp)>),
-    /// Durable; old snapshots of the logs from this one on are still to be removed.
+    /// The checkpoint is durable. Old snapshots are being removed, starting at this index in
+    /// `logs`.
     Tidy(usize),
 }
 
-/// What an operation on the checkpoint files does.
+/// A step in replacing the checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum RootStep {
-    /// Removes what an earlier try left.
+    /// Removes a temporary file left by an earlier attempt.
     Clear,
-    /// Writes one of them beside the old one, with a sync.
+    /// Writes and syncs a temporary file.
     Write,
-    /// Gives the first one its name.
+    /// Renames the first file into place.
     FirstName,
-    /// The same for its copy, or the sync of both names.
+    /// Renames the copy into place, or syncs the directory.
     LaterName,
 }
 
 impl RootStep {
-    /// Whether only a restart is sure to mend its failure. Of a write that was to be synced the
-    /// system does not say what failed, so the worse is assumed. Once one file has its name another
-    /// try may not write over what that speaks of.
+    /// Returns whether a failure of this step is fatal. A combined write and sync does not report
+    /// which part failed, so a failed sync is assumed. After the first rename, a retry could
+    /// overwrite files that the new checkpoint references.
     fn is_final(self, error: FileError) -> bool {
         match self {
             Self::Clear | Self::FirstName => false,
@@ -97,12 +99,12 @@ impl RootStep {
     }
 }
 
-/// What an operation under way is about.
+/// The target of an in-flight checkpoint operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Part {
-    /// A file of a log; of which segment, if of one.
+    /// A file of a log, with the segment's base offset if it is a segment file.
     Log(PartitionId, Option<Offset>),
-    /// A sync of what was written so far.
+    /// A sync of the files written so far.
     Sync,
     /// The checkpoint files.
     Root(RootStep),
@@ -114,39 +116,39 @@ pub(crate) struct Checkpoint {
     generation: u64,
     sequence: u64,
     stage: Stage,
-    /// Changed logs nobody has asked about.
+    /// Dirty logs whose snapshot has not been requested yet.
     to_do: VecDeque<PartitionId>,
-    /// Logs whose snapshot is asked for.
+    /// Logs whose snapshot has been requested.
     asked: BTreeSet<PartitionId>,
-    /// Described logs whose segment file is behind; their place in `logs`.
+    /// Captured logs that are waiting for a segment write, with their index in `logs`.
     waiting: BTreeMap<PartitionId, usize>,
-    /// Described logs.
+    /// Captured logs.
     logs: Vec<LogFiles>,
-    /// Operations under way.
+    /// Operations in flight.
     in_flight: BTreeMap<Ticket, Part>,
     set: SyncSet,
     sync_files_max: usize,
-    /// Began when the node was stopping.
+    /// Whether this is the final checkpoint of a shutdown.
     last: bool,
 }
 
 impl Checkpoint {
-    /// Whether it waits for a log's segment file.
+    /// Returns whether the checkpoint is waiting for a write to the log's segment.
     pub(crate) fn waits_for(&self, id: PartitionId) -> bool {
         self.waiting.contains_key(&id)
     }
 
-    /// Whether there are changed logs that it has not come to.
+    /// Returns whether any dirty logs have not been started yet.
     pub(crate) fn has_logs_to_come(&self) -> bool {
         !self.to_do.is_empty()
     }
 
-    /// Whether so much was written that it is to be synced before there is more.
+    /// Returns whether enough files have been written to require an intermediate sync.
     const fn must_sync(&self) -> bool {
         self.set.files.len() >= self.sync_files_max
     }
 
-    /// A log was deleted: there is nothing to make durable any more.
+    /// Stops waiting for a log that was deleted.
     pub(crate) fn forget(&mut self, id: PartitionId) {
         self.asked.remove(&id);
         self.waiting.remove(&id);
@@ -180,8 +182,8 @@ impl Store {
         self.pump();
     }
 
-    /// The answer to [`StoreEvent::SnapshotWanted`]: the log is described as it is now. Without a
-    /// snapshot as of its persisted end it is read as a whole at the next start.
+    /// Responds to [`StoreEvent::SnapshotWanted`] and captures the log's current state. Without a
+    /// snapshot at its persisted end offset, the whole log is scanned on the next startup.
     pub fn snapshot_taken(&mut self, id: PartitionId, snapshot: Option<LogSnapshot>) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
@@ -199,8 +201,8 @@ impl Store {
         self.pump();
     }
 
-    /// A log's segment file has grown: if a checkpoint waited for that, the log's other files are
-    /// written now.
+    /// Handles a completed segment write. If the checkpoint was waiting for it, writes the log's
+    /// other files.
     pub(crate) fn segment_written(&mut self, id: PartitionId) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         let (Some(&at), Some(log)) = (checkpoint.waiting.get(&id), self.logs.by_id.get(&id)) else {
@@ -224,7 +226,7 @@ impl Store {
         }
     }
 
-    /// Goes on with the checkpoint as far as it can.
+    /// Advances the checkpoint as far as possible.
     pub(crate) fn run_checkpoint(&mut self) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         match &mut checkpoint.stage {
@@ -244,7 +246,8 @@ impl Store {
 
     fn ask_for_snapshots(&mut self) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
-        // With a small journal they are described one after the other, as those of many are.
+        // With a small journal, capture logs one after another, as happens when there are many
+        // logs.
         let in_work_max = LOGS_IN_WORK_MAX.min(checkpoint.sync_files_max);
         while checkpoint.asked.len() + checkpoint.waiting.len() < in_work_max
             && checkpoint.in_flight.len() < OPS_IN_FLIGHT_MAX
@@ -258,9 +261,9 @@ impl Store {
         }
     }
 
-    /// All logs are written: one sync for all. What the checkpoint file says is put together here,
-    /// before the sync begins: a log deleted from now on is still in it, and its deletion in the
-    /// journal behind it.
+    /// Syncs the written files once no log is in progress. For the last sync, the checkpoint file
+    /// is encoded before the sync begins: a log deleted later is still listed in it, and the
+    /// deletion follows in the journal.
     fn sync_logs(&mut self) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         let busy = !checkpoint.asked.is_empty()
@@ -274,17 +277,18 @@ impl Store {
         if !all {
             return self.emit_for_checkpoint(Part::Sync, set.into_op());
         }
-        // New folders of partitions, and removals.
+        // Sync the data directory to persist new and removed partition directories.
         set.folders.push(FilePath::from(""));
         if self.config.durability == Durability::Os {
-            // What the logs hold must not outlast what the journal says of other logs.
+            // One log's data must not survive a power loss without the same turns' changes to other
+            // logs.
             set.add_turns(self.logs.by_id.values());
         }
         let entries = self.logs.by_id.values().map(|log| &log.durable.entry);
         let removed: Vec<_> =
             self.removals.queue.iter().filter_map(|removal| removal.folder.clone()).collect();
         let (generation, sequence) = (checkpoint.generation, checkpoint.sequence);
-        // Nothing follows the last one.
+        // No turns follow the final checkpoint.
         let follow = if checkpoint.last { Durability::Fsync } else { self.config.durability };
         let follow = self.strangers.durability_to_come(follow);
         let file = checkpoint::encode(generation, sequence, entries, &removed, follow);
@@ -292,7 +296,7 @@ impl Store {
         self.emit_for_checkpoint(Part::Sync, set.into_op());
     }
 
-    /// One operation of the checkpoint has ended.
+    /// Handles the result of a checkpoint operation.
     pub(crate) fn checkpoint_op_done(
         &mut self,
         now: Timestamp,
@@ -303,7 +307,7 @@ impl Store {
         let Some(part) = checkpoint.in_flight.remove(&ticket) else { return };
         let gone = match part {
             Part::Log(id, segment) => self.logs.by_id.get(&id).is_none_or(|log| {
-                // Deleted, or below the log's start by now.
+                // The log was deleted, or the segment is now below the log start offset.
                 segment.is_some_and(|base| base < log.segments[0].base)
             }),
             Part::Sync | Part::Root(_) => false,
@@ -322,15 +326,15 @@ impl Store {
 
     fn checkpoint_failed(&mut self, now: Timestamp, part: Part, error: FileError) {
         let Some(checkpoint) = self.checkpoints.current.take() else { return };
-        // What a failed sync was to make durable may be lost while the page looks clean, so only
-        // reading the journal again at a restart is sure to bring it back.
+        // After a failed sync, data may be lost although its pages are marked clean. Only replaying
+        // the journal after a restart restores it.
         let is_final = match part {
             Part::Log(..) => false,
             Part::Sync => true,
             Part::Root(step) => step.is_final(error),
         };
         if is_final {
-            return self.fault(format!("a sync failed during a checkpoint: {error}"));
+            return self.fault(format!("sync failed during a checkpoint: {error}"));
         }
         mark!(CheckpointRetried);
         let described = checkpoint.logs.iter().map(|files| files.image.id);
@@ -350,7 +354,7 @@ impl Store {
         self.cleaning_checkpointed();
     }
 
-    /// Takes note of what is durable, and removes snapshots that no checkpoint speaks of.
+    /// Marks the logs' files as durable and removes snapshots that no checkpoint references.
     fn tidy_snapshots(&mut self) {
         loop {
             let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
@@ -393,13 +397,13 @@ impl Store {
     }
 }
 
-/// Whether a log's folder or segment files lack something below `end`.
+/// Returns whether the log's directory is missing or its segments are not written up to `end`.
 fn is_behind(log: &Log, end: Offset) -> bool {
     log.written_end() < end || !matches!(log.folder.state, Folder::Present { .. })
 }
 
-/// What makes the checkpoint file durable. Both are written before either has its name: until then
-/// nothing speaks of what a try that fails has written.
+/// Returns the operations that replace the checkpoint files. Both are written before either is
+/// renamed, so that until then nothing references the files of a failed attempt.
 fn root_ops(file: &Bytes) -> VecDeque<(RootStep, FileOp)> {
     let (mut ops, mut names) = (VecDeque::new(), Vec::new());
     for (name, step) in

@@ -1,16 +1,16 @@
-//! A log's closed segments replaced by cleaned ones, one log at a time.
+//! Replaces a log's closed segments with cleaned ones, one log at a time.
 //!
 //! ```text
-//! read, twice ─► .cleaned files, synced ─► in memory ─► checkpoint ─► renamed, synced ─► checkpoint
+//! two passes ─► .cleaned files, synced ─► in memory ─► checkpoint ─► renamed, synced ─► checkpoint
 //! ```
 //!
-//! Renamed means: the new files get their names, the folder is synced, what they replaced goes, the
-//! folder is synced again.
+//! The rename stage renames the new files, syncs the directory, removes the replaced files and
+//! syncs the directory again.
 //!
-//! The checkpoint is the moment at which the new files count: a start before it removes them, one
-//! after it puts them in their places (Apache Kafka renames to `.swap` there). Until they are,
-//! readers find them under the cleaning's names; a read that was under way while files were
-//! replaced begins again, so bytes and transaction index are always of the same age.
+//! The first checkpoint is the commit point (Apache Kafka renames to `.swap` at this point).
+//! Recovery removes the new files after a crash before it, and renames them into place after a
+//! later crash. Until the rename, reads use the `.cleaned` names. A read that was in flight while
+//! files were replaced is restarted, so its data and transaction index are always consistent.
 
 mod pieces;
 
@@ -34,31 +34,32 @@ use crate::store::log::segment::Segment;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
 
-/// The cleaning in progress, and the jobs that work for it.
+/// The cleaning run in progress and its queued jobs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cleanings {
     pub(crate) current: Option<Box<Cleaning>>,
-    /// How many have begun in this life.
+    /// Number of runs begun since startup.
     pub(crate) begun: u64,
-    /// A checkpoint of this life is durable, so that none speaks of cleanings of an earlier one.
+    /// Set once a checkpoint is durable after startup, so that no checkpoint refers to a run from
+    /// before the restart.
     pub(crate) allowed: bool,
     pub(crate) jobs: VecDeque<(Ticket, Job)>,
 }
 
-/// What could be cleaned of a log.
+/// The cleanable range of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleanable {
     /// Base offset of the first segment.
     pub start: Offset,
-    /// Earlier cleanings have left holes below this offset only.
+    /// Upper bound of the offset gaps left by earlier cleaning runs.
     pub holes_end: Offset,
-    /// Everything below was cleaned before.
+    /// First dirty offset. Everything below it has already been cleaned.
     pub first_dirty: Offset,
-    /// Everything below may be: a segment's base offset.
+    /// End of the cleanable range; the base offset of a segment.
     pub end: Offset,
     /// Bytes below `first_dirty`.
     pub clean_bytes: u64,
-    /// Bytes from there to `end`.
+    /// Bytes from `first_dirty` to `end`.
     pub dirty_bytes: u64,
     /// Timestamp of the first batch of the first dirty segment in ms, -1 when unknown.
     pub dirty_since_ms: i64,
@@ -66,45 +67,45 @@ pub struct Cleanable {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Stage {
-    /// Reading the dirty segments for their keys.
+    /// First pass: building the offset map from the dirty segments.
     Collect,
-    /// Reading all of them for what stays.
+    /// Second pass: copying the retained batches of all segments.
     Filter,
-    /// The files are there; a checkpoint that knows nothing of them is being written.
+    /// The new files are written. Waiting for any running checkpoint, which does not include them.
     Install,
-    /// In use; waits for a checkpoint.
+    /// The new segments are in use. Waiting for a checkpoint that includes them.
     Commit,
-    /// Files get their names.
+    /// Renaming the new files into place.
     Rename,
-    /// They have them; waits for a checkpoint that says so. Before it is durable a start would
-    /// take what the next cleaning of the log has begun to write for this one's.
+    /// Waiting for a checkpoint that records the rename. Until it is durable, recovery would
+    /// mistake the files of the log's next cleaning run for those of this one.
     Settle,
 }
 
-/// A segment that is read.
+/// An input segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Source {
     base: Offset,
     size: u64,
 }
 
-/// A cleaning in progress.
+/// A cleaning run in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Cleaning {
-    /// Tells its operations from those of an earlier one.
+    /// Distinguishes this run's operations from those of an earlier run.
     number: u64,
     id: PartitionId,
     folder: String,
     segment_bytes: u32,
     end: Offset,
     clean_end: Offset,
-    /// Where holes end, and whether the folder says so already.
+    /// The upper bound of offset gaps, and whether the log's directory already records it.
     cleaned_to: (Offset, bool),
-    /// `None` while a job has it.
+    /// `None` while a job owns the cleaner.
     cleaner: Option<Box<Cleaner>>,
     sources: Vec<Source>,
     stage: Stage,
-    /// The source that is read, and where.
+    /// Index of the source being read. `position` is the byte position in it.
     at: usize,
     position: u64,
     needed: u64,
@@ -112,15 +113,15 @@ pub(crate) struct Cleaning {
     output: Option<Segment>,
     outputs: Vec<Segment>,
     aborted: Vec<AbortedTxn>,
-    /// The first one is under way while it is `busy`.
+    /// Pending file operations. The first is in flight while `busy` is set.
     queue: VecDeque<FileOp>,
     busy: bool,
     job: Option<Ticket>,
 }
 
 impl Store {
-    /// What could be cleaned of a log whose records below `bound` are decided; `old_ms` leaves
-    /// segments alone that have a later timestamp. `None` when there is nothing.
+    /// Returns the cleanable range of a log, or `None` if it is empty. All transactions below
+    /// `bound` must be decided. Segments with a timestamp after `old_ms` are excluded.
     #[must_use]
     pub fn cleanable(&self, id: PartitionId, bound: Offset, old_ms: i64) -> Option<Cleanable> {
         let log = self.logs.by_id.get(&id)?;
@@ -152,14 +153,14 @@ impl Store {
         (count > 0).then_some(found)
     }
 
-    /// Whether a log is being cleaned; only one is at a time.
+    /// Returns whether a log is being cleaned. Only one log is cleaned at a time.
     #[must_use]
     pub const fn is_cleaning(&self) -> bool {
         self.cleanings.current.is_some()
     }
 
-    /// Begins to clean a log below [`CleanPlan::end`], which [`Store::cleanable`] named. Ends with
-    /// [`StoreEvent::CleaningEnded`].
+    /// Begins cleaning a log below [`CleanPlan::end`], which must come from [`Store::cleanable`].
+    /// Emits [`StoreEvent::CleaningEnded`] when the run ends.
     pub fn begin_cleaning(&mut self, id: PartitionId, plan: CleanPlan) {
         let Some(log) = self.logs.by_id.get(&id) else { return };
         if self.cleanings.current.is_some()
@@ -203,12 +204,12 @@ impl Store {
         self.pump();
     }
 
-    /// The next job to be run.
+    /// Returns the next job to run.
     pub fn poll_job(&mut self) -> Option<(Ticket, Job)> {
         self.cleanings.jobs.pop_front()
     }
 
-    /// A job has ended.
+    /// Handles the result of a job.
     pub fn job_done(&mut self, ticket: Ticket, done: JobDone) {
         if let Some(mut cleaning) = self.cleanings.current.take_if(|it| it.job == Some(ticket)) {
             cleaning.job = None;
@@ -230,7 +231,7 @@ impl Store {
         self.pump();
     }
 
-    /// Goes on as far as that is possible.
+    /// Advances the cleaning run as far as possible.
     pub(crate) fn run_cleaning(&mut self) {
         if self.stopping
             && self.cleanings.current.as_ref().is_some_and(|it| it.stage < Stage::Commit)
@@ -283,7 +284,7 @@ impl Store {
         }
     }
 
-    /// An operation of the cleaning has ended.
+    /// Handles the result of a file operation of the cleaning run.
     pub(crate) fn cleaning_op_done(&mut self, now: Timestamp, number: u64, result: FileResult) {
         let Some(cleaning) = self.cleanings.current.as_mut().filter(|it| it.number == number)
         else {
@@ -293,10 +294,11 @@ impl Store {
         let Some(op) = cleaning.queue.pop_front() else { return };
         match (result, cleaning.stage) {
             (Ok(FileOutcome::Bytes(bytes)), Stage::Collect | Stage::Filter) => self.emit_job(bytes),
-            // A rename that failed may have been done nevertheless.
+            // `NotFound` means that an earlier attempt was reported as failed but did rename the
+            // file.
             (Ok(_), _) | (Err(FileError::NotFound), Stage::Rename) => {}
             (Err(_), Stage::Rename) if matches!(op, FileOp::SyncFolder { .. }) => {
-                self.fault(alloc::format!("a sync failed after a cleaning: {op:.80?}"));
+                self.fault(alloc::format!("sync failed after log cleaning: {op:.80?}"));
             }
             (Err(error), Stage::Rename) => {
                 mark!(CleaningRenameRetried);
@@ -323,7 +325,7 @@ impl Store {
         self.cleanings.jobs.push_back((ticket, job));
     }
 
-    /// Nothing of it was taken into use: its files go, and it may be tried again.
+    /// Aborts a run whose segments are not installed yet and removes its files. It may be retried.
     fn abandon_cleaning(&mut self) {
         let Some(cleaning) = self.cleanings.current.take() else { return };
         mark!(CleaningAbandoned);
@@ -337,14 +339,14 @@ impl Store {
         self.out.events.push_back(StoreEvent::CleaningEnded { id: cleaning.id, done: false });
     }
 
-    /// The log is gone; whatever is in flight for it comes to nothing.
+    /// Ends the run if its log was deleted. Results of operations in flight are ignored.
     pub(crate) fn cleaning_lost_log(&mut self, id: PartitionId) {
         if self.cleanings.current.take_if(|cleaning| cleaning.id == id).is_some() {
             self.out.events.push_back(StoreEvent::CleaningEnded { id, done: false });
         }
     }
 
-    /// Takes the new segments into use; `false` when the log has changed below them.
+    /// Installs the new segments. Returns `false` if the source segments have changed meanwhile.
     fn install(&mut self, cleaning: &mut Cleaning) -> bool {
         let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return false };
         let count = cleaning.sources.len();
@@ -378,8 +380,8 @@ impl Store {
         true
     }
 
-    /// A checkpoint is durable: when it knows of the new segments, their files get their names;
-    /// when it knows that they have them, the cleaning is over.
+    /// Handles a durable checkpoint. If it includes the new segments, begins the rename. If it
+    /// records the rename, ends the run.
     pub(crate) fn cleaning_checkpointed(&mut self) {
         self.cleanings.allowed = true;
         if let Some(cleaning) = self.cleanings.current.take_if(|it| it.stage == Stage::Settle) {
@@ -405,8 +407,9 @@ impl Store {
                 );
             }
         }
-        // What is not synced is lost in any order. Without a checkpoint nobody would know that the
-        // one file is missing whose place another was to take.
+        // Unsynced changes can be lost in any order. Sync the renames before the removals, or
+        // recovery without a checkpoint could not detect that a source is gone and its replacement
+        // is missing.
         let folder_now = FilePath::from(folder.as_str());
         cleaning.queue.push_back(FileOp::SyncFolder { folder: folder_now });
         for source in &cleaning.sources {
@@ -421,8 +424,8 @@ impl Store {
         cleaning.queue.push_back(FileOp::SyncFolder { folder });
     }
 
-    /// Operations of a lane keep their order, so what is read from here on finds the new name;
-    /// what was under way before a failed rename begins again.
+    /// Switches reads to the final file name. Operations in one I/O queue are ordered, so later
+    /// reads run after the rename. Reads in flight are restarted if the rename fails.
     fn readers_follow(&mut self, cleaning: &Cleaning, op: &FileOp) {
         let FileOp::Rename { source, .. } = op else { return };
         let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return };
@@ -434,7 +437,7 @@ impl Store {
         }
     }
 
-    /// The file has the cleaning's name still.
+    /// Switches reads back to the `.cleaned` name after a failed rename.
     fn readers_stay(&mut self, op: &FileOp) {
         let (FileOp::Rename { source, .. }, Some(cleaning)) = (op, &self.cleanings.current) else {
             return;
@@ -448,7 +451,7 @@ impl Store {
         }
     }
 
-    /// All files have their names, durably.
+    /// Records that all renames are durable.
     fn files_renamed(&mut self, id: PartitionId) {
         if let Some(log) = self.logs.by_id.get_mut(&id) {
             for segment in &mut log.segments {
@@ -461,7 +464,7 @@ impl Store {
     }
 }
 
-/// How many of a log's first segments are closed, written, decided and old enough.
+/// Returns the number of leading segments that are closed, written, decided and old enough.
 fn cleanable_segments(log: &Log, bound: Offset, old_ms: i64) -> usize {
     log.segments
         .iter()

@@ -1,5 +1,5 @@
-//! The work of a cleaning, piece by piece: which bytes are read next, and what becomes of what a job
-//! kept of them.
+//! Drives a cleaning run chunk by chunk: issues the next read and writes the batches that a job
+//! retained.
 
 use alloc::vec::Vec;
 
@@ -13,7 +13,7 @@ use crate::store::files::{self, Kind, SEGMENT_KINDS, replace_ops};
 use crate::store::log::segment::Segment;
 
 impl Cleaning {
-    /// Asks for the next bytes, or goes on to the next segment or stage.
+    /// Queues the read of the next chunk, or advances to the next segment or stage.
     pub(super) fn next_piece(&mut self, chunk_bytes: u32) {
         let Some(cleaner) = self.cleaner.as_mut() else { return };
         let full = self.stage == Stage::Collect && cleaner.is_full();
@@ -40,7 +40,8 @@ impl Cleaning {
             (self.stage, self.at, self.position, self.needed) = (Stage::Filter, 0, 0, 0);
         } else {
             if let (offset, false) = self.cleaned_to {
-                // Before the holes: a log without a checkpoint is read by it.
+                // Write this before the gaps become visible. Recovery without a checkpoint depends
+                // on it.
                 let path = files::in_folder(&self.folder, files::CLEANED_TO);
                 let text = Bytes::from(files::one_offset(offset));
                 self.queue.extend(replace_ops(path, text, true, Lane::Data));
@@ -51,7 +52,7 @@ impl Cleaning {
         }
     }
 
-    /// Takes what a job found.
+    /// Processes the result of a job.
     pub(super) fn take_piece(&mut self, piece: Piece, interval: u32) -> Result<(), ()> {
         let Some(source) = self.sources.get(self.at).copied() else { return Err(()) };
         let Some(cleaner) = self.cleaner.as_mut() else { return Err(()) };
@@ -85,7 +86,7 @@ impl Cleaning {
         let folder = &self.folder;
         let output = self.output.get_or_insert_with(|| {
             for kind in SEGMENT_KINDS {
-                // What an earlier try left may be longer.
+                // A file left by an earlier attempt may be longer.
                 let path = kind.cleaned_path(folder, source.base);
                 self.queue.push_back(FileOp::Remove { path });
             }
@@ -106,8 +107,8 @@ impl Cleaning {
         });
     }
 
-    /// A source was read to its end: the new segment goes on with the next one, if that fits for
-    /// sure (`Cleaner.groupSegmentsBySize`).
+    /// Handles the end of a source segment. The next source is merged into the same output segment
+    /// only if it is certain to fit (`Cleaner.groupSegmentsBySize`).
     fn source_ended(&mut self) {
         let next = self.sources.get(self.at).copied();
         let next_end = self.sources.get(self.at + 1).map_or(self.end, |source| source.base);

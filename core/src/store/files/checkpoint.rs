@@ -1,8 +1,9 @@
-//! `verdict-checkpoint`: which part of every log is durable in its segments.
+//! The format of `verdict-checkpoint`, which records the part of each log that is durable in its
+//! segments.
 //!
 //! Binary, big endian: magic "VDCP", version u16 = 2, CRC-32C u32 of everything after it, then the
-//! fields in the order of [`Image`]. Written beside and renamed, so it is old or new, never mixed.
-//! Version 5 is the same, and says that turns follow which are not synced ([`Image::durability`]).
+//! fields in the order of [`Image`]. The file is replaced atomically by rename. Version 5 has the
+//! same layout and indicates that later turns are not synced ([`Image::durability`]).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,20 +16,20 @@ use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// "VDCP".
 const MAGIC: u32 = 0x5644_4350;
-/// What is written. Version 1 knew nothing of cleaning and of a segment's first timestamp.
+/// The current version. Version 1 has no cleaning state and no first timestamp per segment.
 const VERSION: u16 = 2;
 const VERSION_MIN: u16 = 1;
-/// What is written where a loss of power may take turns that follow. No bit that turns makes one
-/// version of the other: the CRC does not cover them.
+/// The version written when a power loss may lose later turns. The CRC does not cover the version,
+/// so the value is chosen such that no single bit flip turns it into `VERSION`.
 const VERSION_UNSYNCED: u16 = 5;
-/// Bytes before the CRC's range.
+/// Length of the header, which the CRC does not cover.
 const HEADER_BYTES: usize = 10;
-/// What of a log's entry does not depend on the log, in bytes; for buffers that need not grow.
+/// Size of the fixed part of a log's entry, used to preallocate buffers.
 const LOG_BYTES: usize = 83;
 const EPOCH_BYTES: usize = 12;
 const SEGMENT_BYTES: usize = 65;
 
-/// What a checkpoint says.
+/// The contents of a checkpoint file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Image {
     /// Highest generation of the journal files.
@@ -37,14 +38,14 @@ pub(crate) struct Image {
     pub(crate) sequence: u64,
     /// Every log.
     pub(crate) logs: Vec<LogImage>,
-    /// Folders of deleted logs that may still be there.
+    /// Directories of deleted logs that may still exist.
     pub(crate) removed: Vec<(TopicId, String)>,
-    /// What the turns that follow promised when they were persisted: those of the broker that wrote
-    /// this, whatever the settings of the next one are.
+    /// Durability of the turns after this checkpoint. This is the setting of the broker that wrote
+    /// the file, regardless of the configuration at the next startup.
     pub(crate) durability: Durability,
 }
 
-/// One log.
+/// The checkpoint entry of one log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LogImage {
     pub(crate) id: PartitionId,
@@ -52,14 +53,14 @@ pub(crate) struct LogImage {
     pub(crate) segment_bytes: u32,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
-    /// Damage was found; read all of it at the next start.
+    /// Corruption was detected, so the next startup scans the whole log.
     pub(crate) offline: bool,
     pub(crate) snapshot: Option<SnapshotImage>,
     pub(crate) leader_epochs: Vec<(i32, Offset)>,
     pub(crate) segments: Vec<SegmentImage>,
-    /// Everything below was cleaned (Kafka: `cleaner-offset-checkpoint`).
+    /// The offset below which the log has been cleaned (Kafka: `cleaner-offset-checkpoint`).
     pub(crate) clean_end: Offset,
-    /// Holes that a cleaning left are below.
+    /// Upper bound of the offset gaps left by cleaning.
     pub(crate) cleaned_to: Offset,
 }
 
@@ -70,7 +71,7 @@ pub(crate) struct SnapshotImage {
     pub(crate) file: FileImage,
 }
 
-/// One segment.
+/// The checkpoint entry of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SegmentImage {
     pub(crate) base: Offset,
@@ -81,11 +82,12 @@ pub(crate) struct SegmentImage {
     pub(crate) time: FileImage,
     pub(crate) txn: FileImage,
     pub(crate) first_timestamp: i64,
-    /// A cleaning wrote it: its files are in their places, or still have the cleaning's names.
+    /// The segment was written by the cleaner, and its files may still have their `.cleaned` names.
     pub(crate) cleaned: bool,
 }
 
-/// The file's bytes, of the logs' entries ([`LogImage::entry`]); an empty one is passed over.
+/// Encodes a checkpoint file from the logs' encoded entries ([`LogImage::entry`]). Empty entries
+/// are skipped.
 pub(crate) fn encode<'a>(
     generation: u64,
     sequence: u64,
@@ -120,13 +122,13 @@ pub(crate) fn encode<'a>(
 }
 
 impl Image {
-    /// The file's bytes.
+    /// Encodes the checkpoint file.
     pub(crate) fn encode(&self) -> Bytes {
         let entries: Vec<Bytes> = self.logs.iter().map(LogImage::entry).collect();
         encode(self.generation, self.sequence, entries.iter(), &self.removed, self.durability)
     }
 
-    /// Reads the file's bytes; `None` when they are damaged or of another version.
+    /// Decodes a checkpoint file. Returns `None` if it is corrupt or has an unknown version.
     pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let magic = bytes.try_get_u32().ok()?;
         let version = bytes.try_get_u16().ok()?;
@@ -153,7 +155,7 @@ impl Image {
 }
 
 impl LogImage {
-    /// A log without records.
+    /// Creates the entry of an empty log.
     pub(crate) fn empty(id: PartitionId, topic: TopicName, segment_bytes: u32) -> Self {
         Self {
             id,
@@ -170,7 +172,7 @@ impl LogImage {
         }
     }
 
-    /// What the file says of this log.
+    /// Encodes this log's entry for the checkpoint file.
     pub(crate) fn entry(&self) -> Bytes {
         let lists = self.leader_epochs.len() * EPOCH_BYTES + self.segments.len() * SEGMENT_BYTES;
         let mut out = Vec::with_capacity(LOG_BYTES + self.topic.as_str().len() + lists);
@@ -245,7 +247,7 @@ impl LogImage {
 }
 
 impl SegmentImage {
-    /// A segment without records.
+    /// Creates the entry of an empty segment.
     pub(crate) fn empty(base: Offset) -> Self {
         Self {
             base,
@@ -296,7 +298,7 @@ fn put_file(out: &mut impl BufMut, file: FileImage) {
 
 fn list<T>(input: &mut &[u8], mut item: impl FnMut(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
     let count = input.try_get_u32().ok()?;
-    // Grows with what has arrived: a count alone allocates nothing.
+    // Do not preallocate: `count` is untrusted.
     let mut items = Vec::new();
     for _ in 0..count {
         items.push(item(input)?);
@@ -353,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_stay_as_they_are() {
+    fn encoding_matches_golden_bytes() {
         let bytes = image().encode();
         let hex: String = bytes.iter().map(|b| alloc::format!("{b:02x}")).collect();
         let golden = "564443500002b139644f0000000000000003000000000000004d0000000100000000000000000000\
@@ -365,29 +367,29 @@ mod tests {
     }
 
     #[test]
-    fn a_log_without_a_snapshot_has_none_and_an_empty_segment_has_no_times() {
+    fn missing_snapshot_and_empty_segment_round_trip() {
         let mut image = image();
         image.logs[0].snapshot = None;
         image.logs[0].segments = alloc::vec![SegmentImage::empty(9)];
         let segment = Image::decode(&image.encode()).map(|image| image.logs[0].segments[0]);
         assert_eq!(Image::decode(&image.encode()), Some(image));
-        let segment = segment.expect("our own");
+        let segment = segment.expect("an encoded checkpoint decodes");
         assert_eq!((segment.max_timestamp, segment.max_timestamp_offset), (-1, -1));
         assert_eq!((segment.base, segment.size, segment.first_timestamp), (9, 0, -1));
     }
 
     #[test]
-    fn it_says_whether_turns_follow_that_are_not_synced() {
+    fn version_records_durability_of_later_turns() {
         let (synced, unsynced) = (image(), Image { durability: Durability::Os, ..image() });
         assert_eq!(Image::decode(&unsynced.encode()), Some(unsynced.clone()));
         assert_eq!(synced.encode()[HEADER_BYTES..], unsynced.encode()[HEADER_BYTES..]);
     }
 
     #[test]
-    fn a_file_of_version_1_knows_nothing_of_cleaning() {
+    fn version_1_decodes_without_cleaning_state() {
         let bytes = image().encode();
-        // Behind the header the file is the same but for the last 9 bytes of the segment and the
-        // last 16 of its log.
+        // The version 1 body is the same, minus the last 9 bytes of the segment and the last 16
+        // bytes of the log.
         let removed = 4 + 16 + 2 + "gone-0".len();
         let log_end = bytes.len() - removed;
         let body = [&bytes[HEADER_BYTES..log_end - 25], &bytes[log_end..]].concat();
@@ -403,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn it_comes_back_and_damage_anywhere_is_seen() {
+    fn checkpoint_round_trips_and_detects_any_corruption() {
         let bytes = image().encode();
         assert_eq!(Image::decode(&bytes), Some(image()));
         assert_eq!(Image::decode(&Image::default().encode()), Some(Image::default()));
@@ -411,7 +413,7 @@ mod tests {
             let mut damaged = bytes.to_vec();
             damaged[at] ^= 4;
             assert_eq!(Image::decode(&damaged), None, "byte {at}");
-            assert_eq!(Image::decode(&bytes[..at]), None, "cut at {at}");
+            assert_eq!(Image::decode(&bytes[..at]), None, "truncated at {at}");
         }
     }
 }

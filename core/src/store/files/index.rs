@@ -1,8 +1,8 @@
-//! An index file of a segment, as far as it is kept in memory: what the file lacks, and of the rest one
-//! entry in so many. What a node holds of a log hardly grows with it.
+//! The in-memory form of a segment's index files: all entries that are not durable yet, plus a
+//! sample of the durable ones. Memory use therefore grows very slowly with the size of a log.
 //!
-//! A position that is found lies a little further before what was looked for than Apache Kafka's, which
-//! maps the whole file into memory; the reader passes over what lies between.
+//! A lookup may return a slightly earlier position than in Apache Kafka, which maps the whole index
+//! into memory. The reader skips the extra batches.
 
 use alloc::vec::Vec;
 
@@ -12,21 +12,21 @@ use bytes::Bytes;
 pub(crate) type OffsetIndex = IndexFile<8, SPARSE>;
 /// `.timeindex`: timestamp i64, relative offset i32.
 pub(crate) type TimeIndex = IndexFile<12, SPARSE>;
-/// `.txnindex`: all of it is looked at, and there is little of it.
+/// `.txnindex`: kept in full, because every entry is needed and there are few.
 pub(crate) type TxnIndex = IndexFile<34, 1>;
 
-/// Of so many entries one is kept: with an entry each 4 KiB (`log.index.interval.bytes`) one for
-/// 64 KiB of batches.
+/// One in this many entries stays in memory. With an entry per 4 KiB (`log.index.interval.bytes`),
+/// that is one per 64 KiB of batches.
 pub(crate) const SPARSE: usize = 16;
 
 /// An index file with entries of `ENTRY` bytes, of which one in `ONE_IN` stays in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct IndexFile<const ENTRY: usize, const ONE_IN: usize> {
-    /// Some of the entries that are durable, ascending.
+    /// The sample of the durable entries, in ascending order.
     kept: Vec<[u8; ENTRY]>,
-    /// How many are.
+    /// Number of durable entries.
     durable: usize,
-    /// All that follow.
+    /// All entries after the durable ones.
     new: Vec<[u8; ENTRY]>,
     last: Option<[u8; ENTRY]>,
     /// CRC-32C of all the bytes.
@@ -40,7 +40,7 @@ impl<const ENTRY: usize, const ONE_IN: usize> Default for IndexFile<ENTRY, ONE_I
 }
 
 impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
-    /// As read from disk.
+    /// Builds the index from the contents of its file.
     pub(crate) fn read(bytes: &[u8]) -> Self {
         let entries = bytes.as_chunks::<ENTRY>().0;
         let mut file = Self {
@@ -53,24 +53,25 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
         file
     }
 
-    /// Adds an entry at the end.
+    /// Appends an entry.
     pub(crate) fn put(&mut self, entry: [u8; ENTRY]) {
         self.crc = crc32c::crc32c_append(self.crc, &entry);
         self.new.push(entry);
         self.last = Some(entry);
     }
 
-    /// The last entry.
+    /// Returns the last entry.
     pub(crate) const fn last(&self) -> Option<&[u8; ENTRY]> {
         self.last.as_ref()
     }
 
-    /// The entries in memory, ascending.
+    /// Returns the in-memory entries in ascending order.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &[u8; ENTRY]> {
         self.kept.iter().chain(&self.new)
     }
 
-    /// The last entry in memory of which this holds; it holds of a beginning of them.
+    /// Returns the last in-memory entry that satisfies the predicate. The entries that satisfy it
+    /// must form a prefix.
     pub(crate) fn last_of(&self, holds: impl Fn(&[u8; ENTRY]) -> bool) -> Option<&[u8; ENTRY]> {
         let last = |entries: &[[u8; ENTRY]]| entries.partition_point(&holds).checked_sub(1);
         match last(&self.new) {
@@ -79,21 +80,21 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
         }
     }
 
-    /// Length and CRC-32C, for the checkpoint.
+    /// Returns the length and CRC-32C, for the checkpoint.
     pub(crate) fn image(&self) -> FileImage {
         let length = (self.durable + self.new.len()).saturating_mul(ENTRY);
         FileImage { length: u32::try_from(length).unwrap_or(u32::MAX), crc: self.crc }
     }
 
-    /// What the file lacks of what a checkpoint says of it, and the position where that goes; `None`
-    /// when it lacks nothing.
+    /// Returns the file position and the bytes that must be written for the file to match `image`,
+    /// or `None` if it already does.
     pub(crate) fn lacks(&self, image: FileImage) -> Option<(u64, Bytes)> {
         let missing = self.new.get(..self.entries_behind(image))?;
         let position = self.durable as u64 * ENTRY as u64;
         (!missing.is_empty()).then(|| (position, Bytes::copy_from_slice(missing.as_flattened())))
     }
 
-    /// What a checkpoint says of it is durable: most of that need not be in memory any more.
+    /// Marks the entries in `image` as durable and keeps only a sample of them in memory.
     pub(crate) fn made_durable(&mut self, image: FileImage) {
         let count = self.entries_behind(image).min(self.new.len());
         let rest = self.new.split_off(count);
@@ -103,13 +104,13 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
         self.durable += count;
     }
 
-    /// How many entries are in this image and not known to be durable.
+    /// Returns the number of entries in `image` that are not known to be durable.
     const fn entries_behind(&self, image: FileImage) -> usize {
         (image.length as usize / ENTRY).saturating_sub(self.durable)
     }
 }
 
-/// What a checkpoint says of a small file.
+/// Length and checksum of a small file, as recorded in a checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct FileImage {
     pub(crate) length: u32,
@@ -117,7 +118,7 @@ pub(crate) struct FileImage {
 }
 
 impl FileImage {
-    /// Whether the file begins with what the checkpoint describes; that beginning.
+    /// Returns the prefix of `bytes` that matches this length and checksum, if there is one.
     pub(crate) fn matching(self, bytes: &[u8]) -> Option<&[u8]> {
         let bytes = bytes.get(..self.length as usize)?;
         (crc32c::crc32c(bytes) == self.crc).then_some(bytes)
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_durable_is_thinned_and_what_is_not_is_whole() {
+    fn durable_entries_are_sampled_and_new_entries_are_all_kept() {
         let mut file = file(0..10);
         let image = file.image();
         (10..13).for_each(|entry| file.put([entry, 0]));
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_read_goes_on_as_the_one_that_was_written() {
+    fn index_loaded_from_file_equals_the_written_index() {
         let mut written = file(0..10);
         let (_, bytes) = written.lacks(written.image()).expect("nothing is durable");
         written.made_durable(written.image());
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_entry_below_a_limit_is_found_or_one_a_little_before() {
+    fn lookup_returns_nearest_in_memory_entry_below_limit() {
         let mut file = file(1..10);
         file.made_durable(file.image());
         file.put([10, 0]);

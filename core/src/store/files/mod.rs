@@ -1,4 +1,4 @@
-//! Names and small text files of a partition's folder, as Apache Kafka has them.
+//! File names and small text files of a partition directory, compatible with Apache Kafka's.
 
 pub(crate) mod checkpoint;
 pub(crate) mod index;
@@ -13,35 +13,35 @@ use bytes::Bytes;
 use crate::io::{FileOp, FilePath, Lane};
 use crate::types::{Offset, TopicId, TopicPartition};
 
-/// The two journal files, used in turn.
+/// The two journal files, used alternately.
 pub(crate) const JOURNAL: [&str; 2] = ["journal-0", "journal-1"];
-/// What of the journal is in the segments, and how long those are: twice, because nothing else
-/// says so when the bytes of one rot.
+/// The checkpoint file and its copy. They record how much of the journal is in the segments, and
+/// the segment lengths. Nothing else does, so the copy guards against corruption.
 pub(crate) const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"];
-/// Start offsets of leader epochs, in a partition's folder.
+/// Per-partition file with the start offsets of the leader epochs.
 pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
-/// Below which offset log cleaning may have left holes, in a partition's folder.
+/// Per-partition file with the offset below which log cleaning may have left gaps.
 pub(crate) const CLEANED_TO: &str = "verdict-cleaned";
-/// Where the log begins, in a partition's folder: what the checkpoint says too, for the day on
-/// which that is lost. Apache Kafka has it in `log-start-offset-checkpoint`.
+/// Per-partition file with the log start offset, used if the checkpoint is lost. Apache Kafka
+/// stores this in `log-start-offset-checkpoint`.
 pub(crate) const LOG_START: &str = "verdict-log-start";
-/// In the folder of a log that is damaged and that no checkpoint speaks of: it is not to be taken for
-/// what a lost turn left.
+/// Flag file for a corrupt log that no checkpoint references. It keeps recovery from mistaking the
+/// directory for the remains of a lost turn.
 pub(crate) const DAMAGED: &str = "verdict-damaged";
-/// In the folder of a log whose records are in another data directory, which was not imported.
+/// Flag file for a log whose records are in another data directory that was not imported.
 pub(crate) const ELSEWHERE: &str = "verdict-elsewhere";
-/// A partition's topic id, in its folder.
+/// Per-partition file with the topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
-/// Behind the names of files that log cleaning writes, until they replace others.
+/// Suffix of the files that log cleaning writes, until they are renamed into place.
 const CLEANED: &str = ".cleaned";
 
-/// A partition's folder.
+/// Returns the name of a partition's directory.
 pub(crate) fn folder(topic: &TopicPartition) -> String {
     topic.to_string()
 }
 
-/// The partition a folder is of: `<topic>-<partition>`.
+/// Parses a directory name of the form `<topic>-<partition>`.
 pub(crate) fn parse_folder(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let digits = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
@@ -51,12 +51,12 @@ pub(crate) fn parse_folder(name: &str) -> Option<TopicPartition> {
     Some(TopicPartition::new(topic, partition.parse().ok()?))
 }
 
-/// A file in a partition's folder.
+/// Returns the path of a file in a partition's directory.
 pub(crate) fn in_folder(folder: &str, name: &str) -> FilePath {
     FilePath::from(format!("{folder}/{name}"))
 }
 
-/// The kinds of file that are named by an offset.
+/// The kinds of file that are named after an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Log,
@@ -80,7 +80,7 @@ impl Kind {
         }
     }
 
-    /// The file of this kind for an offset, twenty digits wide.
+    /// Returns the path of this kind of file for `offset`, zero-padded to twenty digits.
     pub(crate) fn path(self, folder: &str, offset: Offset) -> FilePath {
         let suffix = self.suffix();
         let mut path = String::with_capacity(folder.len() + 21 + suffix.len());
@@ -91,17 +91,17 @@ impl Kind {
         FilePath::from(path)
     }
 
-    /// Where the file of this kind is as long as a cleaning has not put it in its place.
+    /// Returns the temporary path that this kind of file has until log cleaning renames it.
     pub(crate) fn cleaned_path(self, folder: &str, offset: Offset) -> FilePath {
         FilePath::from(format!("{folder}/{offset:020}{}{CLEANED}", self.suffix()))
     }
 
-    /// The kind and offset of a [`Kind::cleaned_path`]'s name.
+    /// Parses the file name of a [`Kind::cleaned_path`] into kind and offset.
     pub(crate) fn parse_cleaned(name: &str) -> Option<(Self, Offset)> {
         Self::parse(name.strip_suffix(CLEANED)?)
     }
 
-    /// The kind and offset of a file's name.
+    /// Parses a file name into kind and offset.
     pub(crate) fn parse(name: &str) -> Option<(Self, Offset)> {
         let kind = Self::ALL.into_iter().find(|kind| name.ends_with(kind.suffix()))?;
         let digits = name.strip_suffix(kind.suffix())?;
@@ -112,8 +112,8 @@ impl Kind {
     }
 }
 
-/// Twenty digits. Paths are asked for with every file, and formatting would take longer than all
-/// the rest.
+/// Appends `offset` as twenty digits. Paths are built for every file operation, and `format!` would
+/// dominate the cost.
 fn push_digits(text: &mut String, offset: Offset) {
     let mut rest = offset.unsigned_abs();
     let mut digits = [b'0'; 20];
@@ -124,15 +124,15 @@ fn push_digits(text: &mut String, offset: Offset) {
         *digit += (rest % 10) as u8;
         rest /= 10;
     }
-    text.push_str(core::str::from_utf8(&digits).expect("digits are text"));
+    text.push_str(core::str::from_utf8(&digits).expect("digits are valid UTF-8"));
 }
 
-/// Kinds of file a segment has.
+/// The files that make up a segment.
 pub(crate) const SEGMENT_KINDS: [Kind; 4] =
     [Kind::Log, Kind::Index, Kind::TimeIndex, Kind::TxnIndex];
 
-/// A small file written beside the old one, with or without a sync, and put in its place: the removal
-/// of what an earlier try left, which may be longer; the write; the rename.
+/// Returns the operations that replace a small file: remove the temporary file of an earlier
+/// attempt (it may be longer), write a new one with or without a sync, and rename it.
 pub(crate) fn replace_ops(path: FilePath, bytes: Bytes, sync: bool, lane: Lane) -> [FileOp; 3] {
     let source = FilePath::from(format!("{path}.tmp"));
     let data = alloc::vec![bytes];
@@ -145,7 +145,7 @@ pub(crate) fn replace_ops(path: FilePath, bytes: Bytes, sync: bool, lane: Lane) 
 
 const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// The text of [`PARTITION_METADATA`].
+/// Formats the contents of [`PARTITION_METADATA`].
 pub(crate) fn partition_metadata(id: TopicId) -> String {
     let mut text = String::from("version: 0\ntopic_id: ");
     // 22 characters of 6 bits hold 132 bits: the id, then four zeros (URL alphabet, no padding).
@@ -156,7 +156,7 @@ pub(crate) fn partition_metadata(id: TopicId) -> String {
     text
 }
 
-/// The topic id in [`PARTITION_METADATA`].
+/// Parses the topic id from [`PARTITION_METADATA`].
 pub(crate) fn parse_partition_metadata(text: &[u8]) -> Option<TopicId> {
     let text = core::str::from_utf8(text).ok()?;
     let mut lines = text.lines();
@@ -175,20 +175,21 @@ pub(crate) fn parse_partition_metadata(text: &[u8]) -> Option<TopicId> {
     Some(TopicId(id))
 }
 
-/// The text of [`CLEANED_TO`] and [`LOG_START`]: version, offset, and the CRC-32C of both lines.
+/// Formats the contents of [`CLEANED_TO`] or [`LOG_START`]: version, offset, and the CRC-32C of
+/// both lines.
 pub(crate) fn one_offset(offset: Offset) -> String {
     let lines = format!("0\n{offset}\n");
     let crc = crc32c::crc32c(lines.as_bytes());
     format!("{lines}{crc:08x}\n")
 }
 
-/// The offset in [`CLEANED_TO`] or [`LOG_START`]; `None` when it is damaged.
+/// Parses [`CLEANED_TO`] or [`LOG_START`]. Returns `None` if the file is corrupt.
 pub(crate) fn parse_one_offset(text: &[u8]) -> Option<Offset> {
     let offset = core::str::from_utf8(text).ok()?.lines().nth(1)?.parse().ok()?;
     (one_offset(offset).as_bytes() == text).then_some(offset)
 }
 
-/// The text of [`LEADER_EPOCHS`].
+/// Formats the contents of [`LEADER_EPOCHS`].
 pub(crate) fn leader_epochs(epochs: &[(i32, Offset)]) -> String {
     let mut text = format!("0\n{}\n", epochs.len());
     for (epoch, offset) in epochs {
@@ -197,7 +198,7 @@ pub(crate) fn leader_epochs(epochs: &[(i32, Offset)]) -> String {
     text
 }
 
-/// The entries of [`LEADER_EPOCHS`]; `None` when it is damaged.
+/// Parses [`LEADER_EPOCHS`]. Returns `None` if the file is corrupt.
 pub(crate) fn parse_leader_epochs(text: &[u8]) -> Option<Vec<(i32, Offset)>> {
     let mut lines = core::str::from_utf8(text).ok()?.lines();
     if lines.next()? != "0" {
@@ -218,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_has_twenty_digits() {
+    fn offset_in_path_is_padded_to_twenty_digits() {
         for offset in [0, 7, 1_234_567, i64::MAX] {
             let path = Kind::TimeIndex.path("t-0", offset);
             assert_eq!(path.as_str(), format!("t-0/{offset:020}.timeindex"));
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn file_names_carry_twenty_digits_and_come_back() {
+    fn file_names_round_trip() {
         assert_eq!(Kind::Log.path("t-0", 42).as_str(), "t-0/00000000000000000042.log");
         assert_eq!(Kind::parse("00000000000000000042.timeindex"), Some((Kind::TimeIndex, 42)));
         assert_eq!(
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_split_at_the_last_dash() {
+    fn directory_name_splits_at_last_dash() {
         assert_eq!(parse_folder("a-b-12"), Some(TopicPartition::new("a-b", 12)));
         for other in ["a", "-1", "a-", "a-x", "a-99999999999", "journal"] {
             assert_eq!(parse_folder(other), None, "{other}");
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn partition_metadata_is_kafkas() {
+    fn partition_metadata_matches_kafka_format() {
         let id = TopicId(1);
         assert_eq!(partition_metadata(id), "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ");
         for id in [id, TopicId(u128::MAX), TopicId(0x0123_4567_89ab_cdef_0011_2233_4455_6677)] {
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_in_a_file_is_believed_only_as_it_was_written() {
+    fn offset_file_is_rejected_if_modified() {
         let text = one_offset(83);
         assert_eq!(text, "0\n83\n2e27c8af\n");
         assert_eq!(parse_one_offset(text.as_bytes()), Some(83));
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_epochs_are_kafkas_text() {
+    fn leader_epoch_file_matches_kafka_format() {
         let epochs = [(0, 0), (3, 17)];
         assert_eq!(leader_epochs(&epochs), "0\n2\n0 0\n3 17\n");
         assert_eq!(parse_leader_epochs(b"0\n2\n0 0\n3 17\n").as_deref(), Some(&epochs[..]));

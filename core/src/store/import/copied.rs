@@ -1,5 +1,5 @@
-//! A log that arrives batch by batch from a broker that goes on running: its batches keep their offsets,
-//! and its indexes grow with it, so that nothing is read again at the end.
+//! Builds a log from batches fetched from a running broker. The batches keep their offsets, and the
+//! indexes are built incrementally, so no scan is needed at the end.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -18,21 +18,22 @@ use crate::store::log::block::Block;
 use crate::store::log::segment::{Limits, Segment};
 use crate::types::Offset;
 
-/// `log.roll.hours`: what lies in one segment ages together.
+/// Kafka's default `log.roll.hours`. Time-based rolling matters because retention deletes whole
+/// segments.
 const SEGMENT_MS: i64 = 7 * 24 * 3_600_000;
 
-/// What is to be done to a file of the log's folder.
+/// A change to a file in the log's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileChange {
-    /// Bytes at its end.
+    /// Append the bytes.
     Append(String, Bytes),
-    /// All of it.
+    /// Replace the contents.
     Write(String, Bytes),
-    /// The file goes, if it is there.
+    /// Remove the file if it exists.
     Remove(String),
 }
 
-/// A log that grows.
+/// A log that is being copied.
 #[derive(Clone, Debug)]
 pub struct CopiedLog {
     log: KafkaLog,
@@ -43,7 +44,7 @@ pub struct CopiedLog {
 }
 
 impl CopiedLog {
-    /// A log of which nothing has arrived; its first record is the one at or behind `begin`.
+    /// Creates an empty log whose first record will be at or after `begin`.
     #[must_use]
     pub fn new(log: &KafkaLog, begin: Offset) -> Self {
         let producers = Producers::new(log, Vec::new(), begin);
@@ -51,7 +52,7 @@ impl CopiedLog {
         Self { log: log.clone(), closed, active, producers, log_end: begin }
     }
 
-    /// Goes on with what an earlier process left, whose files are as `before` says.
+    /// Resumes a copy begun by an earlier process. `before` describes its files.
     #[must_use]
     pub fn resume(log: &KafkaLog, before: ImportedLog) -> Self {
         let ImportedLog { log_end, written, image, .. } = before;
@@ -64,13 +65,13 @@ impl CopiedLog {
         Self { log: log.clone(), closed, active: None, producers, log_end }
     }
 
-    /// The offset that is wanted next.
+    /// Returns the next offset to fetch.
     #[must_use]
     pub const fn next_offset(&self) -> Offset {
         self.log_end
     }
 
-    /// Begins anew at a later offset: what lies before it is gone, and so are its files.
+    /// Restarts the log at a later offset, discarding all earlier records and their files.
     pub fn skip_to(&mut self, offset: Offset) -> Vec<FileChange> {
         if offset <= self.log_end {
             return Vec::new();
@@ -84,8 +85,8 @@ impl CopiedLog {
             .collect()
     }
 
-    /// Takes what a Fetch from [`Self::next_offset`] brought; a batch that was cut off at its end is left
-    /// out.
+    /// Appends the records of a Fetch at [`Self::next_offset`]. A partial batch at the end is
+    /// ignored.
     pub fn append(&mut self, mut fetched: Bytes) -> Vec<FileChange> {
         let mut changes = Vec::new();
         let mut gathered = BytesMut::new();
@@ -98,8 +99,8 @@ impl CopiedLog {
             let mut limits = Limits { segment_bytes, segment_ms, roll_next: false };
             let next = match &self.active {
                 Some(active) => limits.roll(active, header, block.size()),
-                // What was compacted away before the first batch is the log's too, and a log may begin
-                // in the middle of a batch.
+                // Offsets compacted away before the first batch belong to the log too, and a log
+                // may start in the middle of a batch.
                 None if header.last_offset().saturating_sub(self.log_end)
                     <= i64::from(i32::MAX) =>
                 {
@@ -130,7 +131,8 @@ impl CopiedLog {
         }
     }
 
-    /// These are its producers as of what has arrived, with those whose batches were deleted.
+    /// Sets the producer snapshot as of the current end offset. It may include producers whose
+    /// batches were deleted.
     pub fn remember(&mut self, snapshot: Bytes) {
         self.producers.take_batches();
         if !snapshot.is_empty() {
@@ -138,7 +140,7 @@ impl CopiedLog {
         }
     }
 
-    /// Ends the active segment.
+    /// Closes the active segment.
     fn close(&mut self, changes: &mut Vec<FileChange>) {
         let Some(mut segment) = self.active.take() else { return };
         self.producers.take_batches();
@@ -152,8 +154,8 @@ impl CopiedLog {
         self.closed.push(segment_image(&segment, segment.size));
     }
 
-    /// The log as far as it has come, whose records now begin at `log_start`; and what is to be written
-    /// of its last segment first.
+    /// Finishes the copy with the given log start offset. Returns the remaining writes for the last
+    /// segment, to be applied first, and the log.
     #[must_use]
     pub fn finish(mut self, log_start: Offset) -> (Vec<FileChange>, ImportedLog) {
         let mut changes = Vec::new();

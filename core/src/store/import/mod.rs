@@ -1,12 +1,12 @@
-//! A log that Apache Kafka wrote, described as a checkpoint describes one of ours: the first start
-//! then reads no more of it than of any other, however large it is.
+//! Builds a checkpoint entry for a log that Apache Kafka wrote, so that the first startup reads no
+//! more of it than of any other log, however large it is.
 //!
 //! Reads through [`LogFolder`] and writes nothing. Rules:
-//! * What a clean stop left is believed: of each segment its indexes are read, and of the last one
-//!   the few batches behind its last index entry.
-//! * From the recovery point on nothing is believed after any other stop. Those segments are read
-//!   whole, their indexes are made again, and the log ends before the first batch that is torn, as
-//!   Apache Kafka ends it (`LogLoader.recoverLog`).
+//! * After a clean shutdown the files are trusted. Only each segment's indexes are read, plus the
+//!   batches after the last index entry of the last segment.
+//! * After an unclean shutdown, nothing from the recovery point on is trusted. Those segments are
+//!   scanned in full, their indexes are rebuilt, and the log is truncated at the first torn batch,
+//!   as Apache Kafka does (`LogLoader.recoverLog`).
 
 mod copied;
 mod parts;
@@ -32,46 +32,48 @@ use crate::store::files::{self, Kind};
 use crate::store::log::segment::Segment;
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
 
-/// `segment.bytes` until the broker says the topic's.
+/// The `segment.bytes` used until the broker applies the topic's configuration.
 const SEGMENT_BYTES: u32 = 1 << 30;
-/// Behind the names of files that a compaction of Apache Kafka's was about to put in their places.
+/// Suffix of files that Apache Kafka's log cleaner was about to rename into place.
 const SWAP: &str = ".swap";
 
-/// The name of a partition's folder.
+/// Returns the name of a partition's directory.
 #[must_use]
 pub fn folder_name(topic: &TopicPartition) -> String {
     files::folder(topic)
 }
 
-/// The partition that a folder is of.
+/// Parses the partition from a directory name.
 #[must_use]
 pub fn partition_of(folder: &str) -> Option<TopicPartition> {
     files::parse_folder(folder)
 }
 
-/// The topic id in a folder's `partition.metadata`.
+/// Parses the topic id from the contents of `partition.metadata`.
 #[must_use]
 pub fn topic_id_of(text: &[u8]) -> Option<TopicId> {
     files::parse_partition_metadata(text)
 }
 
-/// The name of a segment's `.log` file.
+/// Returns the name of a segment's `.log` file.
 #[must_use]
 pub fn log_name(base: Offset) -> String {
     name(Kind::Log, base)
 }
 
-/// The bytes of both checkpoint files of a data directory with these logs.
+/// Encodes the checkpoint of a data directory with these logs. Both checkpoint files get these
+/// bytes.
 #[must_use]
 pub fn checkpoint(logs: &[ImportedLog]) -> Bytes {
     let entries: Vec<Bytes> = logs.iter().map(|log| log.image.entry()).collect();
     checkpoint::encode(0, 0, entries.iter(), &[], Durability::Fsync)
 }
 
-/// The names of those files.
+/// The names of the checkpoint files.
 pub const CHECKPOINT_FILES: [&str; 2] = files::CHECKPOINTS;
 
-/// A log whose folder was not given: it is not served, nor begun anew, as long as its folder says so.
+/// Returns a placeholder for a log whose directory was not supplied. While its flag file exists,
+/// the log is neither served nor recreated.
 #[must_use]
 pub fn missing(id: PartitionId, topic: TopicPartition) -> ImportedLog {
     let image =
@@ -92,19 +94,19 @@ pub fn missing(id: PartitionId, topic: TopicPartition) -> ImportedLog {
     }
 }
 
-/// A log that begins, empty.
+/// Returns a new, empty log.
 #[must_use]
 pub fn empty(id: PartitionId, topic: TopicPartition) -> ImportedLog {
     let log = KafkaLog { id, topic, log_start: 0, clean_end: None, recovery_point: None };
     CopiedLog::new(&log, 0).finish(0).1
 }
 
-/// Describes a log of Apache Kafka's.
+/// Reads an Apache Kafka log and returns what is needed to import it.
 ///
 /// # Errors
-/// [`ImportError`] when it does not come along whole.
+/// [`ImportError`] if the log cannot be imported completely.
 pub fn describe<F: LogFolder>(log: &KafkaLog, folder: &F) -> Result<ImportedLog, ImportError> {
-    let names = folder.names().map_err(|error| file_error("the folder", &error))?;
+    let names = folder.names().map_err(|error| file_error("the partition directory", &error))?;
     if names.iter().any(|name| name.ends_with(SWAP)) {
         return Err(ImportError::Unfinished);
     }
@@ -114,8 +116,8 @@ pub fn describe<F: LogFolder>(log: &KafkaLog, folder: &F) -> Result<ImportedLog,
     let segments = read_segments(log, folder, &names, &bases)?;
     let Segments { mut read, mut log_end, mut first_torn } = segments;
     if log_end < log.log_start {
-        // A crash took the end of a log whose records were deleted up to there: their offsets are never
-        // given to others, so it begins anew behind them (`LogLoader.recoverLog`).
+        // A crash truncated the log to below its start offset. Offsets must never be reused, so the
+        // log restarts empty at the log start offset (`LogLoader.recoverLog`).
         (read, log_end, first_torn) = (Vec::new(), log.log_start, None);
     }
 
@@ -163,7 +165,7 @@ pub fn describe<F: LogFolder>(log: &KafkaLog, folder: &F) -> Result<ImportedLog,
     Ok(assemble(log, Parts { images, segments: imported, copied, written, log_end }, &producers))
 }
 
-/// What was found out of a log's segments.
+/// The information collected from a log's segments.
 struct Parts {
     images: Vec<SegmentImage>,
     segments: Vec<ImportedSegment>,
@@ -172,11 +174,12 @@ struct Parts {
     log_end: Offset,
 }
 
-/// Adds what is written of a log besides its segments.
+/// Completes an `ImportedLog` with the files to write besides the segments.
 fn assemble(log: &KafkaLog, parts: Parts, producers: &Producers) -> ImportedLog {
     let Parts { mut images, segments, copied, mut written, log_end } = parts;
-    // Nobody tells where there are holes: Apache Kafka forgets that a topic was compacted once its policy
-    // changes, and a replica has those of its leader in its last segment too. Ours begins behind them.
+    // Offset gaps may be anywhere: Apache Kafka does not record that a topic was compacted once its
+    // policy changes, and a follower has its leader's gaps even in the active segment. Start a new
+    // active segment after all of them.
     if images.last().is_none_or(|last| last.size > 0) {
         images.push(SegmentImage::empty(log_end));
     }
@@ -220,11 +223,11 @@ fn assemble(log: &KafkaLog, parts: Parts, producers: &Producers) -> ImportedLog 
     ImportedLog { topic, log_start, log_end, segments, copied, written, leader_epoch, image }
 }
 
-/// The segments of a log.
+/// The segments of a log, as read from disk.
 struct Segments {
     read: Vec<Read>,
     log_end: Offset,
-    /// The first of which nothing but its batches is believed.
+    /// Index of the first segment whose index files are not trusted.
     first_torn: Option<usize>,
 }
 
@@ -260,8 +263,8 @@ fn read_segments<F: LogFolder>(
     Ok(Segments { read, log_end, first_torn })
 }
 
-/// The index files of these kinds as they are to be written: the time index last, by which a later reader
-/// sees whether all are there.
+/// Returns the names and contents of the selected index files. The time index comes last, so its
+/// presence shows that all of them were written.
 fn index_files(
     segment: &Segment,
     wanted: impl Fn(Kind) -> bool,
@@ -289,7 +292,7 @@ fn segment_image(segment: &Segment, size: u64) -> SegmentImage {
     }
 }
 
-/// The offsets in the names of the files of a kind, ascending.
+/// Returns the offsets in the names of all files of a kind, in ascending order.
 fn offsets(names: &[String], kind: Kind) -> Vec<Offset> {
     let of_kind = names.iter().filter_map(|name| Kind::parse(name));
     let mut offsets: Vec<Offset> =

@@ -1,4 +1,4 @@
-//! What goes into the description of a log, and what comes out.
+//! Input and output types of a log import.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,98 +9,98 @@ use bytes::Bytes;
 use crate::store::files::checkpoint::LogImage;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
-/// A partition's folder, as somebody reads it for us.
+/// Read access to a partition directory, provided by the caller.
 pub trait LogFolder {
-    /// Why something could not be read.
+    /// The I/O error type.
     type Error: fmt::Display;
 
-    /// The names in it.
+    /// Lists the file names in the directory.
     ///
     /// # Errors
-    /// When the folder cannot be read.
+    /// If the directory cannot be read.
     fn names(&self) -> Result<Vec<String>, Self::Error>;
 
-    /// Bytes of a file.
+    /// Returns the length of a file.
     ///
     /// # Errors
-    /// When there is no such file, or it cannot be read.
+    /// If the file does not exist or cannot be read.
     fn length(&self, name: &str) -> Result<u64, Self::Error>;
 
-    /// Bytes of a file from a position on, at most `length`, fewer only at its end.
+    /// Reads `length` bytes of a file at `position`. Returns fewer only at the end of the file.
     ///
     /// # Errors
-    /// When there is no such file, or it cannot be read.
+    /// If the file does not exist or cannot be read.
     fn read(&self, name: &str, position: u64, length: u32) -> Result<Bytes, Self::Error>;
 }
 
-/// What is known of a log besides its folder.
+/// The state of an Apache Kafka log that is stored outside its directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaLog {
-    /// Its identity.
+    /// The topic id and partition index.
     pub id: PartitionId,
-    /// Its name.
+    /// The topic name and partition index.
     pub topic: TopicPartition,
-    /// Records below are deleted (`log-start-offset-checkpoint`).
+    /// The log start offset (`log-start-offset-checkpoint`).
     pub log_start: Offset,
-    /// Where its cleaner came to (`cleaner-offset-checkpoint`); `None` when it never was here.
+    /// The cleaner's offset (`cleaner-offset-checkpoint`), or `None` if the log was never cleaned.
     pub clean_end: Option<Offset>,
-    /// From where on its files may be torn (`recovery-point-offset-checkpoint`); `None` after a
-    /// clean stop.
+    /// The offset from which the files may be torn (`recovery-point-offset-checkpoint`), or `None`
+    /// after a clean shutdown.
     pub recovery_point: Option<Offset>,
 }
 
-/// Why a log does not come along.
+/// The reason why a log cannot be imported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
-    /// The system could not read a file.
-    #[error("{name} cannot be read: {reason}")]
+    /// A file could not be read.
+    #[error("failed to read {name}: {reason}")]
     File {
         /// The file.
         name: String,
-        /// What the system said.
+        /// The operating system's error.
         reason: String,
     },
-    /// Bytes that should be a batch are none.
-    #[error("{name} is damaged at byte {position}")]
+    /// A segment contains an invalid batch.
+    #[error("{name} is corrupt at byte {position}")]
     Damaged {
         /// The file.
         name: String,
-        /// Where the batch begins.
+        /// Byte position of the batch.
         position: u64,
     },
-    /// Records of before Kafka 0.11.
-    #[error("{0} holds records in a format of before Kafka 0.11, which Verdict does not read")]
+    /// A segment uses a record format older than Kafka 0.11.
+    #[error("{0} uses a record format older than Kafka 0.11, which Verdict does not support")]
     OldFormat(String),
-    /// Apache Kafka died while it replaced segments.
-    #[error("a compaction was cut off in its middle: start and stop Apache Kafka once")]
+    /// Apache Kafka crashed while its log cleaner was replacing segments.
+    #[error("log compaction was interrupted: start and stop Apache Kafka once")]
     Unfinished,
 }
 
-/// A segment that comes along.
+/// A segment to import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImportedSegment {
-    /// Offset in its files' names.
+    /// The base offset.
     pub base: Offset,
-    /// Bytes of it that count.
+    /// The number of valid bytes.
     pub size: u64,
-    /// Nobody ever writes to its `.log` file again.
+    /// Whether the `.log` file is closed and never written again.
     pub is_closed: bool,
 }
 
-/// A log that can be taken over.
+/// A log that is ready to import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportedLog {
-    /// Its name.
+    /// The topic name and partition index.
     pub topic: TopicPartition,
-    /// The offset of its first record.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The offset behind its last.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Its segments, ascending.
+    /// The segments in ascending order.
     pub segments: Vec<ImportedSegment>,
-    /// Other files of the folder that come along as they are.
+    /// Other files in the directory that are copied unchanged.
     pub copied: Vec<String>,
-    /// Files to be written beside them, with their contents.
+    /// New files to write, with their contents.
     pub written: Vec<(String, Bytes)>,
     /// The highest leader epoch.
     pub leader_epoch: i32,

@@ -1,5 +1,5 @@
-//! The producers of a log at its end: by the snapshot that a clean stop left there, or by an older
-//! one and the batches behind it.
+//! Rebuilds the producer state at the end of a log, from the snapshot of a clean shutdown or from
+//! an older snapshot and the batches after it.
 
 use alloc::vec::Vec;
 
@@ -14,16 +14,16 @@ use crate::store::files::Kind;
 use crate::store::log::block::Block;
 use crate::types::Offset;
 
-/// Batches that are held in memory before their producers are worked out: of each log that is copied at
-/// the same time, and there may be thousands.
+/// Maximum number of batches buffered before they are applied to the producer state. The limit is
+/// per log, and thousands of logs may be copied concurrently.
 const BATCHES_MAX: usize = 4_096;
 
-/// The state that batches lead to.
+/// Builds producer state, leader epochs and aborted transactions from batches.
 #[derive(Clone, Debug)]
 pub(super) struct Producers {
     log: KafkaLog,
     leader_epochs: Vec<(i32, Offset)>,
-    /// Producers up to here.
+    /// The offset of `snapshot`.
     at: Offset,
     snapshot: Option<Bytes>,
     batches: Vec<BatchSummary>,
@@ -41,7 +41,8 @@ impl Producers {
         Self { log: log.clone(), leader_epochs, at: 0, snapshot, batches, aborted }
     }
 
-    /// Takes the newest snapshot that is whole and not above `limit`; its offset, 0 without one.
+    /// Loads the latest valid snapshot at or below `limit`. Returns its offset, or 0 if there is
+    /// none.
     pub(super) fn begin<F: LogFolder>(
         &mut self,
         folder: &F,
@@ -58,7 +59,7 @@ impl Producers {
         Ok(0)
     }
 
-    /// Takes the batches from `begin` on, which these segments hold.
+    /// Replays the batches in `segments` from offset `begin`.
     pub(super) fn replay<F: LogFolder>(
         &mut self,
         folder: &F,
@@ -77,12 +78,12 @@ impl Producers {
         Ok(())
     }
 
-    /// Goes on from a snapshot.
+    /// Continues from a snapshot.
     pub(super) fn go_on(&mut self, at: Offset, snapshot: Bytes) {
         (self.at, self.snapshot) = (at, Some(snapshot));
     }
 
-    /// Takes the next batch of the log.
+    /// Adds the next batch of the log.
     pub(super) fn add(&mut self, block: &Block) {
         self.batches.push(BatchSummary::from(block));
         if self.batches.len() >= BATCHES_MAX {
@@ -90,7 +91,7 @@ impl Producers {
         }
     }
 
-    /// Works out the batches that were taken.
+    /// Applies the buffered batches.
     pub(super) fn take_batches(&mut self) {
         let tail = core::mem::take(&mut self.batches);
         let Some(last) = tail.last() else { return };
@@ -106,7 +107,8 @@ impl Producers {
             aborted: Vec::new(),
             leader_epochs: core::mem::take(&mut self.leader_epochs),
         };
-        // At time 0 no producer is forgotten: the start does that, by its own clock.
+        // With the time at 0, no producer expires. The broker expires them at startup by its own
+        // clock.
         let (id, topic) = (self.log.id, self.log.topic.clone());
         let mut partition =
             Partition::recover(id, topic, LogConfig::default(), newest, &recovered, 0);
@@ -115,8 +117,8 @@ impl Producers {
         (self.at, self.snapshot) = (log_end, Some(partition.snapshot()));
     }
 
-    /// The aborted transactions whose markers lie from `base` up to `end`, as far as their batches
-    /// were read.
+    /// Returns the aborted transactions with a marker in `base..end`, among the batches that were
+    /// read.
     pub(super) fn aborted_in(
         &self,
         base: Offset,
@@ -125,7 +127,7 @@ impl Producers {
         self.aborted.iter().filter(move |aborted| (base..end).contains(&aborted.last_offset))
     }
 
-    /// Forgets the aborted transactions whose markers lie below.
+    /// Drops the aborted transactions with a marker below `end`.
     pub(super) fn forget_aborted(&mut self, end: Offset) {
         self.aborted.retain(|aborted| aborted.last_offset >= end);
     }

@@ -1,4 +1,4 @@
-//! One segment as it was found: by its indexes, or by its batches.
+//! Reads one Apache Kafka segment, from its indexes or by scanning its batches.
 
 use alloc::string::{String, ToString};
 
@@ -16,45 +16,45 @@ use crate::types::Offset;
 const CHUNK_BYTES: u32 = 4 << 20;
 /// `log.index.interval.bytes`.
 pub(super) const INDEX_INTERVAL_BYTES: u32 = 4096;
-/// The newest format of records, and the only one since Kafka 0.11.
+/// The current record format, and the only one written since Kafka 0.11.
 const MAGIC: i8 = 2;
-/// Bytes behind the length of the smallest record of the formats before: `LegacyRecord.RECORD_OVERHEAD_V0`.
+/// Minimum size of a legacy record after its length field (`LegacyRecord.RECORD_OVERHEAD_V0`).
 const OLD_RECORD_BYTES: i32 = 14;
 
-/// How much of a segment's indexes is believed.
+/// Which of a segment's index files are trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trust {
-    /// All that makes sense.
+    /// All indexes, provided that they pass the sanity check.
     Indexes,
-    /// The aborted transactions; the rest is made again from the batches.
+    /// Only the transaction index. The others are rebuilt from the batches.
     Aborted,
-    /// Nothing: the files may be torn.
+    /// None, because the files may be torn.
     Nothing,
 }
 
-/// A segment.
+/// A segment as read from disk.
 pub(super) struct Read {
-    /// Its indexes are there as far as they were made again.
+    /// The in-memory segment. It contains only the indexes that were rebuilt.
     pub(super) segment: Segment,
-    /// Bytes that count.
+    /// The number of valid bytes.
     pub(super) size: u64,
-    /// What is believed of its files.
+    /// Which index files are trusted.
     pub(super) trust: Trust,
-    /// Those files, index, time index and aborted transactions, as they are.
+    /// Length and checksum of the existing offset, time and transaction index files.
     pub(super) files: [FileImage; 3],
 }
 
-/// A segment whose batches were read.
+/// A segment whose batches were scanned.
 pub(super) struct Scanned {
     pub(super) read: Read,
-    /// The offset behind its last record; `None` without any.
+    /// The offset after the last record, or `None` if there are no records.
     pub(super) end: Option<Offset>,
-    /// It ends before a torn batch: what follows is not the log's.
+    /// The scan stopped at a torn batch. Everything after it is discarded.
     pub(super) is_cut: bool,
 }
 
-/// A closed segment, by its indexes; `None` when they say too little, and the batches have to be
-/// read.
+/// Reads a closed segment from its indexes. Returns `None` if they are insufficient and the batches
+/// must be scanned.
 pub(super) fn read_closed<F: LogFolder>(
     folder: &F,
     names: &[String],
@@ -79,8 +79,9 @@ pub(super) fn read_closed<F: LogFolder>(
     Ok(Some(Read { segment, size, trust: Trust::Indexes, files: indexes.images() }))
 }
 
-/// A segment whose batches have to be read: those behind the last entry of an index that is believed,
-/// else all. With `may_end` the log ends in front of a bad batch; else that is damage.
+/// Scans a segment, from the last index entry if the indexes are trusted and otherwise from the
+/// start. If `may_end` is set, an invalid batch ends the log. Otherwise it is reported as
+/// corruption.
 pub(super) fn read_from<F: LogFolder>(
     folder: &F,
     names: &[String],
@@ -120,7 +121,7 @@ pub(super) fn read_from<F: LogFolder>(
         }
     })?;
     if is_behind {
-        // The time index lacks what a clean stop adds to it.
+        // The time index lacks the final entry that a clean shutdown appends.
         return read_from(folder, names, base, Trust::Aborted, may_end);
     }
     let is_cut = stop < length;
@@ -131,7 +132,8 @@ pub(super) fn read_from<F: LogFolder>(
     Ok(Scanned { read, end, is_cut })
 }
 
-/// Hands every batch from `position` on to `take`; returns where the good ones end.
+/// Calls `take` for every batch from `position` on. Returns the position after the last valid
+/// batch.
 pub(super) fn walk<F: LogFolder>(
     folder: &F,
     base: Offset,
@@ -170,8 +172,9 @@ pub(super) fn walk<F: LogFolder>(
     Ok(position)
 }
 
-/// Whether bytes that are no batch begin with records of before Kafka 0.11. The zeros that a power loss
-/// leaves at the end of a file would have their magic, and no length.
+/// Returns an error if bytes that are not a valid batch begin with a record from before Kafka 0.11.
+/// The length is checked too, because the zeros that a power loss leaves at the end of a file also
+/// have magic 0.
 fn old_format(log: &str, bytes: &[u8]) -> Option<ImportError> {
     let first = BatchHeader::decode(bytes)?;
     let is_old = (0..MAGIC).contains(&first.magic) && first.batch_length >= OLD_RECORD_BYTES;
@@ -202,8 +205,8 @@ impl Indexes {
         TxnIndex::read(&self.files[2])
     }
 
-    /// Whether they hold whole entries and lead into a segment of this size. What a broker that died
-    /// left of them ends in zeros.
+    /// Returns whether the indexes consist of whole entries that point into a segment of this size.
+    /// The index files of a crashed broker end in zeros.
     fn fit(&self, size: u64) -> bool {
         let [index, time, txn] = &self.files;
         let whole = index.len() % 8 == 0 && time.len() % 12 == 0 && txn.len() % 34 == 0;
@@ -218,7 +221,8 @@ impl Indexes {
         self.files[0].as_chunks::<8>().0.last().map_or(0, |entry| u64::from(position(entry)))
     }
 
-    /// The largest timestamp, -1 without one, and how far from the base its batch ends.
+    /// Returns the largest timestamp (-1 if there is none) and the relative last offset of its
+    /// batch.
     fn max_timestamp(&self) -> (i64, i32) {
         let last = self.files[1].as_chunks::<12>().0.last();
         last.map_or((-1, -1), |entry| {
@@ -244,7 +248,7 @@ impl Indexes {
     }
 }
 
-/// The position in an entry of `.index`.
+/// Returns the position field of an `.index` entry.
 fn position([_, _, _, _, a, b, c, d]: &[u8; 8]) -> u32 {
     u32::from_be_bytes([*a, *b, *c, *d])
 }
@@ -266,7 +270,7 @@ fn read<F: LogFolder>(
     folder.read(name, position, length).map_err(|error| file_error(name, &error))
 }
 
-/// All of a small file.
+/// Reads a small file in full.
 pub(super) fn whole<F: LogFolder>(folder: &F, name: &str) -> Result<Bytes, ImportError> {
     let first = read(folder, name, 0, CHUNK_BYTES)?;
     if first.len() < CHUNK_BYTES as usize {

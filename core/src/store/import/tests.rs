@@ -1,4 +1,5 @@
-//! Folders as Apache Kafka leaves them: what is believed, what is read again, and where a log ends.
+//! Tests importing Apache Kafka's partition directories: which files are trusted, which are
+//! rescanned, and where the log ends.
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -12,7 +13,7 @@ use crate::partition::snapshot;
 use crate::store::log::block::Block;
 use crate::store::testing::batch_at;
 
-/// Bytes of the value in each batch: an index entry for every fourth.
+/// Size of each record value, chosen so that batches get index entries at regular intervals.
 const VALUE_BYTES: usize = 1_500;
 
 #[derive(Clone, Default)]
@@ -40,7 +41,7 @@ fn batch(offset: Offset) -> Block {
     batch_at(offset, 2, &[7; VALUE_BYTES], 1_000 + offset)
 }
 
-/// A log of two segments with records 0 to 39 and 40 to 59, as a clean stop leaves it.
+/// Builds a cleanly shut down log with two segments, holding offsets 0 to 39 and 40 to 59.
 fn stopped() -> Folder {
     let mut folder = Folder::default();
     for range in [0..40, 40..60] {
@@ -76,27 +77,27 @@ fn log(recovery_point: Option<Offset>) -> KafkaLog {
     }
 }
 
-/// Cuts the last bytes of the last segment and puts zeros behind its index, as a crash does.
+/// Simulates a crash: truncates the last segment by `cut` bytes and pads its index with zeros.
 fn torn(mut folder: Folder, cut: usize) -> Folder {
-    let last = folder.0.get_mut(&name(Kind::Log, 40)).expect("a segment");
+    let last = folder.0.get_mut(&name(Kind::Log, 40)).expect("the segment exists");
     *last = last.slice(..last.len() - cut);
-    let index = folder.0.get_mut(&name(Kind::Index, 40)).expect("an index");
+    let index = folder.0.get_mut(&name(Kind::Index, 40)).expect("the index exists");
     *index = [&index[..], &[0; 800]].concat().into();
     folder
 }
 
 #[test]
-fn what_a_clean_stop_left_is_described_as_if_all_of_it_had_been_read() {
-    let believed = describe(&log(None), &stopped()).expect("described");
-    let read = describe(&log(Some(0)), &stopped()).expect("described");
+fn trusted_indexes_give_same_result_as_full_scan() {
+    let believed = describe(&log(None), &stopped()).expect("import succeeds");
+    let read = describe(&log(Some(0)), &stopped()).expect("import succeeds");
     assert_eq!(believed.image, read.image);
     assert_eq!((believed.log_start, believed.log_end, believed.leader_epoch), (0, 60, 3));
-    assert_eq!(believed.copied.len(), 4, "its indexes: {:?}", believed.copied);
+    assert_eq!(believed.copied.len(), 4, "the index files are copied: {:?}", believed.copied);
     assert!(read.copied.is_empty());
 }
 
 #[test]
-fn a_clean_stop_leaves_little_to_be_read() {
+fn import_after_clean_shutdown_reads_little_segment_data() {
     struct Counting(Folder, core::cell::Cell<u64>);
     impl LogFolder for Counting {
         type Error = &'static str;
@@ -115,7 +116,7 @@ fn a_clean_stop_leaves_little_to_be_read() {
         }
     }
     let folder = Counting(stopped(), core::cell::Cell::new(0));
-    describe(&log(None), &folder).expect("described");
+    describe(&log(None), &folder).expect("import succeeds");
     let all: u64 = folder
         .0
         .0
@@ -123,58 +124,61 @@ fn a_clean_stop_leaves_little_to_be_read() {
         .filter(|(it, _)| it.ends_with(".log"))
         .map(|(_, it)| it.len() as u64)
         .sum();
-    assert!(folder.1.get() * 4 < all, "{} of {all} bytes", folder.1.get());
+    assert!(folder.1.get() * 4 < all, "read {} of {all} bytes", folder.1.get());
 }
 
 #[test]
-fn after_a_crash_the_log_ends_before_the_torn_batch() {
+fn log_is_truncated_at_torn_batch_after_crash() {
     for cut in [1, 700, VALUE_BYTES] {
-        let described = describe(&log(Some(45)), &torn(stopped(), cut)).expect("described");
-        assert_eq!(described.log_end, 58, "{cut} bytes are gone");
-        let last = described.segments.last().expect("a segment");
+        let described = describe(&log(Some(45)), &torn(stopped(), cut)).expect("import succeeds");
+        assert_eq!(described.log_end, 58, "truncated by {cut} bytes");
+        let last = described.segments.last().expect("the log has a segment");
         assert_eq!(last.size, 9 * batch(0).size());
         assert_eq!(described.segments.len(), 2);
     }
 }
 
 #[test]
-fn zeros_where_a_power_loss_took_the_batches_end_the_log() {
+fn zero_filled_tail_ends_the_log_after_power_loss() {
     for zeros in [10, 61, 5_000] {
         let mut folder = torn(stopped(), 1);
-        let last = folder.0.get_mut(&name(Kind::Log, 40)).expect("a segment");
+        let last = folder.0.get_mut(&name(Kind::Log, 40)).expect("the segment exists");
         let kept = 9 * batch(0).size() as usize;
         *last = [&last[..kept], &vec![0; zeros]].concat().into();
-        let described = describe(&log(Some(45)), &folder).expect("described");
+        let described = describe(&log(Some(45)), &folder).expect("import succeeds");
         assert_eq!(described.log_end, 58, "{zeros} zeros");
         let found = describe(&log(None), &folder);
-        assert!(matches!(found, Err(ImportError::Damaged { .. })), "no crash: {found:?}");
+        assert!(
+            matches!(found, Err(ImportError::Damaged { .. })),
+            "zeros after a clean shutdown are corruption: {found:?}"
+        );
     }
 }
 
 #[test]
-fn offsets_that_were_deleted_are_not_given_again_when_a_crash_took_the_end_of_the_log() {
+fn deleted_offsets_are_not_reused_after_crash_truncation() {
     let deleted = KafkaLog { log_start: 60, ..log(Some(45)) };
-    let described = describe(&deleted, &torn(stopped(), 1)).expect("described");
+    let described = describe(&deleted, &torn(stopped(), 1)).expect("import succeeds");
     assert_eq!((described.log_start, described.log_end), (60, 60));
     assert_eq!(described.segments, vec![]);
     assert_eq!(described.image.segments, vec![SegmentImage::empty(60)]);
 }
 
 #[test]
-fn damage_that_no_crash_explains_is_an_error() {
+fn torn_batch_after_clean_shutdown_is_an_error() {
     let cut = torn(stopped(), 1);
     let found = describe(&log(None), &cut);
     assert!(matches!(found, Err(ImportError::Damaged { .. })), "{found:?}");
 }
 
 #[test]
-fn a_damaged_index_is_made_again() {
+fn corrupt_index_is_rebuilt() {
     let mut folder = stopped();
     for kind in [Kind::Index, Kind::TimeIndex] {
         for damaged in [&b"x"[..], &[0; 24], &[0xff; 48]] {
             folder.0.insert(name(kind, 0), Bytes::copy_from_slice(damaged));
-            let described = describe(&log(None), &folder).expect("described");
-            let whole = describe(&log(None), &stopped()).expect("described");
+            let described = describe(&log(None), &folder).expect("import succeeds");
+            let whole = describe(&log(None), &stopped()).expect("import succeeds");
             if kind == Kind::Index {
                 assert_eq!(described.image, whole.image, "{damaged:?}");
             }
@@ -184,25 +188,25 @@ fn a_damaged_index_is_made_again() {
 }
 
 #[test]
-fn deleted_records_stay_deleted_and_their_segments_behind() {
+fn segments_below_log_start_offset_are_not_imported() {
     let deleted = KafkaLog { log_start: 41, ..log(None) };
-    let described = describe(&deleted, &stopped()).expect("described");
+    let described = describe(&deleted, &stopped()).expect("import succeeds");
     assert_eq!((described.log_start, described.log_end), (41, 60));
     let bases: Vec<Offset> = described.segments.iter().map(|segment| segment.base).collect();
     assert_eq!(bases, [40]);
 }
 
 #[test]
-fn producers_are_those_of_the_batches_when_no_snapshot_says_them() {
+fn producer_state_is_rebuilt_without_snapshot() {
     let mut folder = stopped();
-    let said = describe(&log(None), &folder).expect("described");
+    let said = describe(&log(None), &folder).expect("import succeeds");
     folder.0.remove(&name(Kind::Snapshot, 60));
-    let found = describe(&log(None), &folder).expect("described");
+    let found = describe(&log(None), &folder).expect("import succeeds");
     assert_eq!(found.image, said.image);
 }
 
 #[test]
-fn what_we_cannot_take_is_said() {
+fn old_record_format_and_swap_files_are_rejected() {
     let mut folder = stopped();
     let mut old = BytesMut::from(&folder.0[&name(Kind::Log, 0)][..]);
     old[16] = 1;
@@ -213,13 +217,13 @@ fn what_we_cannot_take_is_said() {
 }
 
 #[test]
-fn a_folder_without_segments_is_an_empty_log() {
-    let described = describe(&log(None), &Folder::default()).expect("described");
+fn directory_without_segments_imports_as_empty_log() {
+    let described = describe(&log(None), &Folder::default()).expect("import succeeds");
     assert_eq!((described.log_start, described.log_end), (0, 0));
     assert_eq!(described.segments, vec![]);
 }
 
-/// Does to a folder what is asked.
+/// Applies file changes to a directory.
 fn change(folder: &mut Folder, changes: Vec<FileChange>) {
     for change in changes {
         match change {
@@ -233,7 +237,7 @@ fn change(folder: &mut Folder, changes: Vec<FileChange>) {
     }
 }
 
-/// The bytes of batches of two records each.
+/// Returns the bytes of batches with two records each.
 fn batches(offsets: core::ops::Range<Offset>) -> Bytes {
     let mut bytes = BytesMut::new();
     for offset in offsets.step_by(2) {
@@ -243,7 +247,7 @@ fn batches(offsets: core::ops::Range<Offset>) -> Bytes {
 }
 
 #[test]
-fn a_log_that_arrives_in_pieces_is_described_as_its_files_are() {
+fn incremental_copy_matches_import_of_its_files() {
     let mut folder = Folder::default();
     let mut copied = CopiedLog::new(&log(None), 0);
     for (range, cut) in [(0..20, 0), (20..40, 100), (38..60, 0)] {
@@ -254,12 +258,13 @@ fn a_log_that_arrives_in_pieces_is_described_as_its_files_are() {
     let (changes, finished) = copied.finish(3);
     change(&mut folder, changes);
     folder.0.extend(finished.written.iter().cloned());
-    let found = describe(&KafkaLog { log_start: 3, ..log(None) }, &folder).expect("described");
+    let found =
+        describe(&KafkaLog { log_start: 3, ..log(None) }, &folder).expect("import succeeds");
     assert_eq!(found.image, finished.image);
 }
 
 #[test]
-fn a_copy_begins_where_the_source_does_though_its_first_records_were_compacted() {
+fn copy_keeps_source_start_offset_despite_compacted_records() {
     let mut copied = CopiedLog::new(&log(None), 4);
     copied.append(batches(20..30));
     let (_, finished) = copied.finish(4);
@@ -267,11 +272,11 @@ fn a_copy_begins_where_the_source_does_though_its_first_records_were_compacted()
 }
 
 #[test]
-fn a_copy_whose_source_dropped_what_was_to_come_next_leaves_no_file_of_before() {
+fn skipping_to_later_offset_removes_earlier_segments() {
     let mut folder = Folder::default();
     let mut copied = CopiedLog::new(&log(None), 0);
     change(&mut folder, copied.append(batches(0..20)));
-    assert!(copied.skip_to(20).is_empty(), "nothing is missing");
+    assert!(copied.skip_to(20).is_empty(), "skipping to the end offset changes nothing");
     change(&mut folder, copied.skip_to(40));
     assert!(folder.0.is_empty(), "{:?}", folder.0.keys());
     change(&mut folder, copied.append(batches(40..60)));
@@ -279,20 +284,21 @@ fn a_copy_whose_source_dropped_what_was_to_come_next_leaves_no_file_of_before() 
     change(&mut folder, changes);
     assert_eq!((finished.log_start, finished.log_end), (40, 60));
     folder.0.extend(finished.written.iter().cloned());
-    let found = describe(&KafkaLog { log_start: 40, ..log(None) }, &folder).expect("described");
+    let found =
+        describe(&KafkaLog { log_start: 40, ..log(None) }, &folder).expect("import succeeds");
     assert_eq!(found.image, finished.image);
 }
 
 #[test]
-fn a_copy_goes_on_where_a_process_that_died_left_it() {
+fn copy_resumes_after_process_crash() {
     let mut folder = Folder::default();
     let mut copied = CopiedLog::new(&log(None), 0);
     change(&mut folder, copied.append(batches(0..40)));
-    let cut = folder.0.get_mut(&name(Kind::Log, 0)).expect("a segment");
+    let cut = folder.0.get_mut(&name(Kind::Log, 0)).expect("the segment exists");
     *cut = cut.slice(..cut.len() - 5);
-    let before = describe(&log(Some(0)), &folder).expect("described");
+    let before = describe(&log(Some(0)), &folder).expect("import succeeds");
     let size = before.segments[0].size as usize;
-    let cut = folder.0.get_mut(&name(Kind::Log, 0)).expect("a segment");
+    let cut = folder.0.get_mut(&name(Kind::Log, 0)).expect("the segment exists");
     *cut = cut.slice(..size);
     folder.0.extend(before.written.iter().cloned());
     let mut copied = CopiedLog::resume(&log(None), before);
@@ -302,13 +308,13 @@ fn a_copy_goes_on_where_a_process_that_died_left_it() {
     change(&mut folder, changes);
     assert_eq!((finished.log_end, finished.segments.len()), (60, 2));
     folder.0.extend(finished.written.iter().cloned());
-    let found = describe(&log(None), &folder).expect("described");
+    let found = describe(&log(None), &folder).expect("import succeeds");
     assert_eq!(found.image, finished.image);
 }
 
 #[test]
-fn what_is_written_from_now_on_goes_behind_all_that_may_have_holes() {
-    let image = describe(&log(None), &stopped()).expect("described").image;
+fn imported_log_gets_new_active_segment_after_possible_gaps() {
+    let image = describe(&log(None), &stopped()).expect("import succeeds").image;
     assert_eq!(image.segments.last(), Some(&SegmentImage::empty(60)));
     assert_eq!(image.cleaned_to, 60);
 }

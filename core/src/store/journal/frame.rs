@@ -1,29 +1,29 @@
-//! The journal's frame: one turn, whole or not at all.
+//! The journal frame format. A frame holds one turn and is recovered entirely or not at all.
 //!
 //! ```text
 //!  0 magic       u32  "VJF1"
-//!  4 length      u32  bytes of the body
-//!  8 crc         u32  CRC-32C of everything from byte 12 to the end of the body
-//! 12 generation  u64  of the file's current use; an older one is what a recycled file held before
-//! 20 sequence    u64  of the turn; never used twice in a generation
-//! 28 previous    u64  sequence of the frame this one follows
-//! 36 body             entries, one after the other
+//!  4 length      u32  length of the body
+//!  8 crc         u32  CRC-32C from byte 12 to the end of the body
+//! 12 generation  u64  the file's current use; lower values are stale data in a recycled file
+//! 20 sequence    u64  the turn; unique within a generation
+//! 28 previous    u64  sequence of the preceding frame
+//! 36 body             the entries, concatenated
 //!
 //! entry: kind u8, topic id 16 bytes, partition i32, then by kind
 //!   1 append     base offset i64, length u32, the batch
 //!   2 create     segment bytes u32, name length u16, topic name
 //!   3 delete
 //!   4 log start  offset i64
-//!   5 reference  base offset i64, offset behind the last record i64, segment's base offset i64,
+//!   5 reference  base offset i64, offset after the last record i64, segment's base offset i64,
 //!                position u64, length u64, the batch's crc u32, name length u16, topic name
 //! ```
 //!
-//! All integers are big endian. Persisted: never renumber.
+//! All integers are big endian. The entry kinds are persisted and must never be renumbered.
 //!
-//! Why `previous`: after a failed write the next frame goes to the same place. What is left of the
-//! failed write behind it may be a perfect frame, but it names a predecessor that is gone, so a
-//! scan never takes it. The first frame of the other file names the last frame that counts in the
-//! file before, so leftovers at that file's end are dropped too.
+//! `previous` is needed because, after a failed write, the next frame is written at the same
+//! position. The remains of the failed write may include a valid frame, but its predecessor has
+//! been overwritten, so a scan never accepts it. Likewise, the first frame of a file names the last
+//! valid frame of the other file, so stale frames at the end of that file are dropped.
 
 use alloc::vec::Vec;
 
@@ -35,13 +35,13 @@ use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// "VJF1".
 const MAGIC: u32 = 0x564a_4631;
-/// Bytes of a frame before its body.
+/// Length of the frame header.
 pub(crate) const HEADER_BYTES: u64 = 36;
-/// Where the CRC's range begins.
+/// Position of the first byte that the CRC covers.
 const CRC_START: usize = 12;
-/// Largest part of a batch that is copied into the frame's own buffer.
+/// Largest part of a batch that is copied into the frame's buffer. Larger parts are shared.
 const COPIED_BYTES_MAX: usize = 8192;
-/// Bytes of kind and partition id.
+/// Length of an entry's kind and partition id.
 const ENTRY_HEAD: u64 = 21;
 
 const KIND_APPEND: u8 = 1;
@@ -50,38 +50,40 @@ const KIND_DELETE: u8 = 3;
 const KIND_LOG_START: u8 = 4;
 const KIND_REFER: u8 = 5;
 
-/// A batch that is in its segment already.
+/// A reference to a batch that was written directly to its segment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Reference {
-    /// Names the folder, also when neither a checkpoint nor the journal does.
+    /// Identifies the directory even if neither a checkpoint nor another journal entry does.
     pub(crate) topic: TopicName,
     pub(crate) location: Location,
     pub(crate) base_offset: Offset,
-    /// Offset behind its last record.
+    /// The offset after the last record.
     pub(crate) end: Offset,
-    /// Bytes of it.
+    /// Size of the batch in bytes.
     pub(crate) size: u64,
-    /// As in its header: another batch may have been there before.
+    /// The CRC from the batch header. Distinguishes the batch from an earlier one at the same
+    /// position.
     pub(crate) crc: u32,
 }
 
-/// One change of a log.
+/// One change to a log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Entry {
-    /// A batch at the log's end.
+    /// Appends a batch.
     Append { id: PartitionId, block: Block },
-    /// The same, in its segment already; the batch only before the turn is persisted.
+    /// Appends a batch that is already in its segment. `block` is set only until the turn is
+    /// persisted.
     Refer { id: PartitionId, at: Reference, block: Option<Block> },
-    /// A log begins, empty.
+    /// Creates an empty log.
     Create { id: PartitionId, topic: TopicName, segment_bytes: u32 },
-    /// A log and its files are no more.
+    /// Deletes a log and its files.
     Delete { id: PartitionId },
-    /// Records below the offset are no more.
+    /// Deletes the records below the offset.
     LogStart { id: PartitionId, offset: Offset },
 }
 
 impl Entry {
-    /// The log it changes.
+    /// Returns the log that the entry changes.
     pub(crate) const fn id(&self) -> PartitionId {
         match self {
             Self::Append { id, .. }
@@ -92,7 +94,7 @@ impl Entry {
         }
     }
 
-    /// Bytes it takes in a frame.
+    /// Returns the encoded size.
     pub(crate) fn size(&self) -> u64 {
         ENTRY_HEAD
             + match self {
@@ -104,7 +106,7 @@ impl Entry {
             }
     }
 
-    /// Bytes it takes in a frame that are copied there.
+    /// Returns the part of the encoded size that is copied rather than shared.
     fn copied_bytes(&self) -> usize {
         let shared: usize = match self {
             Self::Append { block, .. } => {
@@ -115,7 +117,8 @@ impl Entry {
         usize::try_from(self.size()).unwrap_or(0).saturating_sub(shared)
     }
 
-    /// Appends it to `head`; what is shared goes to `out`, behind what was in `head`.
+    /// Encodes the entry into `head`. Before a shared buffer is pushed to `out`, `head` is flushed
+    /// to `out`.
     fn encode(&self, head: &mut BytesMut, out: &mut Vec<Bytes>) {
         head.put_u8(match self {
             Self::Append { .. } => KIND_APPEND,
@@ -208,7 +211,7 @@ fn get_name(body: &mut Bytes) -> Option<TopicName> {
     Some(TopicName::from(core::str::from_utf8(&name).ok()?))
 }
 
-/// Where a frame stands in the journal.
+/// The header fields that place a frame in the journal's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Stamp {
     pub(crate) generation: u64,
@@ -216,15 +219,15 @@ pub(crate) struct Stamp {
     pub(crate) previous: u64,
 }
 
-/// A turn that was read back.
+/// A decoded frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Frame {
     pub(crate) stamp: Stamp,
     pub(crate) entries: Vec<Entry>,
 }
 
-/// Appends the buffers of a frame to `out`. Large batches are shared; all else is copied into one
-/// buffer, since a small one costs more as a buffer than as bytes.
+/// Appends the buffers of a frame to `out`. Large batches are shared. Everything else is copied
+/// into one buffer, which is cheaper than many small ones.
 pub(crate) fn encode(stamp: Stamp, entries: &[Entry], out: &mut Vec<Bytes>) {
     let at = out.len();
     out.push(Bytes::new());
@@ -232,7 +235,7 @@ pub(crate) fn encode(stamp: Stamp, entries: &[Entry], out: &mut Vec<Bytes>) {
     let copied: usize = entries.iter().map(Entry::copied_bytes).sum();
     let mut head = BytesMut::with_capacity(header_bytes + copied);
     head.put_bytes(0, header_bytes);
-    // The header names a sum over all that follows it, so its place is kept apart until the end.
+    // The header contains the CRC of the body, so it is filled in last.
     let mut header = head.split();
     for entry in entries {
         entry.encode(&mut head, out);
@@ -244,7 +247,7 @@ pub(crate) fn encode(stamp: Stamp, entries: &[Entry], out: &mut Vec<Bytes>) {
     out[at] = header.freeze();
 }
 
-/// The header of a frame around a body.
+/// Returns the frame header for a body.
 pub(crate) fn seal(stamp: Stamp, body: &[Bytes]) -> Bytes {
     let mut header = BytesMut::zeroed(HEADER_BYTES as usize);
     write_header(stamp, body, &mut header);
@@ -265,19 +268,19 @@ fn write_header(stamp: Stamp, body: &[Bytes], mut header: &mut [u8]) {
     header.put_slice(&tail);
 }
 
-/// What [`Scan::next`] found.
+/// The result of [`Scan::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Scanned {
     /// The next turn.
     Frame(Frame),
-    /// More bytes of the file are needed to tell.
+    /// More bytes of the file are needed.
     More,
-    /// The file holds no further frame of this use.
+    /// The file has no further frame of this generation.
     End,
 }
 
-/// Reads one journal file from its start and stops at the first frame that does not belong:
-/// zeros, torn, of an older use of the file, or following another frame than the one before.
+/// Reads a journal file from the start and stops at the first invalid frame: zeros, a torn frame,
+/// an older generation or a wrong predecessor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Scan {
     bytes: Bytes,
@@ -292,18 +295,18 @@ impl Scan {
             self.bytes = bytes;
             return;
         }
-        // Of a frame of many pieces what is there is copied once, and grows from then on.
+        // For a frame that spans many reads, the buffer is copied once and then grown in place.
         let mut all = BytesMut::from(left);
         all.extend_from_slice(&bytes);
         self.bytes = all.freeze();
     }
 
-    /// Whether something other than zeros follows the last frame.
+    /// Returns whether the last frame is followed by anything other than zeros.
     pub(crate) fn is_torn(&self) -> bool {
         self.bytes.iter().take(HEADER_BYTES as usize).any(|byte| *byte != 0)
     }
 
-    /// The next frame.
+    /// Returns the next frame.
     pub(crate) fn next(&mut self) -> Scanned {
         let mut head = &self.bytes[..];
         if head.len() < HEADER_BYTES as usize {
@@ -334,7 +337,7 @@ impl Scan {
         }
         let mut body = self.bytes.split_to(size);
         body.advance(HEADER_BYTES as usize);
-        // Most turns have one, and a start keeps all turns in memory.
+        // Most turns have one entry, and recovery keeps all turns in memory.
         let mut entries = Vec::with_capacity(1);
         while !body.is_empty() {
             let Some(entry) = Entry::decode(&mut body) else { return Scanned::End };
@@ -377,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_the_last_frame_is_torn_unless_it_is_zeros() {
+    fn non_zero_bytes_after_last_frame_are_reported_as_torn() {
         let frame = written(stamp(1, 1, 0), &start(3));
         let next = written(stamp(1, 2, 1), &start(4));
         let damaged = [&next[..40], &[1]].concat();
@@ -397,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_frame_stay_as_they_are() {
+    fn frame_encoding_matches_golden_bytes() {
         let entries = [
             Entry::Create { id: ID, topic: TopicName::from("t"), segment_bytes: 1024 },
             Entry::LogStart { id: ID, offset: 5 },
@@ -418,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_is_its_head_and_the_batch() {
+    fn append_entry_is_entry_header_followed_by_batch() {
         let entry = Entry::Append { id: ID, block: batch(40, 1, b"x") };
         let (mut bytes, mut shared) = (BytesMut::new(), Vec::new());
         entry.encode(&mut bytes, &mut shared);
@@ -426,14 +429,14 @@ mod tests {
         let head = "0100000000000000000000000000000a0b000000070000000000000028";
         let hex: std::string::String = bytes.iter().map(|b| std::format!("{b:02x}")).collect();
         assert_eq!(&hex[..58], head);
-        // A batch of one record of sixteen bytes is 77 long, and as it goes into the segment.
+        // A batch with one 16-byte record is 77 bytes long, and is encoded as in the segment.
         assert_eq!(&hex[58..66], "0000004d");
         assert_eq!(&hex[66..90], "000000000000002800000041");
         assert_eq!(bytes.len(), 33 + 0x4d);
     }
 
     #[test]
-    fn a_batch_comes_back_byte_for_byte() {
+    fn batch_round_trips_byte_for_byte() {
         let entry = Entry::Append { id: ID, block: batch(40, 3, b"hello") };
         let mut bytes = Bytes::from(written(stamp(1, 1, 0), core::slice::from_ref(&entry)));
         assert_eq!(bytes.len() as u64, HEADER_BYTES + entry.size());
@@ -451,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_stops_at_zeros_a_torn_frame_an_older_use_and_a_foreign_predecessor() {
+    fn scan_stops_at_first_invalid_frame() {
         let first = written(stamp(3, 5, 4), &start(1));
         let second = written(stamp(3, 6, 5), &start(2));
         let torn = &second[..second.len() - 1];
@@ -459,21 +462,21 @@ mod tests {
         flipped[40] ^= 1;
         for (name, tail, want) in [
             ("next", second.clone(), alloc::vec![5, 6]),
-            ("a jump in sequence", written(stamp(3, 9, 5), &start(2)), alloc::vec![5, 9]),
+            ("sequence gap", written(stamp(3, 9, 5), &start(2)), alloc::vec![5, 9]),
             ("zeros", alloc::vec![0; 64], alloc::vec![5]),
             ("torn", torn.to_vec(), alloc::vec![5]),
             ("bad crc", flipped, alloc::vec![5]),
-            ("older use", written(stamp(1, 6, 5), &start(2)), alloc::vec![5]),
-            ("other predecessor", written(stamp(3, 7, 6), &start(2)), alloc::vec![5]),
-            ("goes back", written(stamp(3, 4, 5), &start(2)), alloc::vec![5]),
+            ("older generation", written(stamp(1, 6, 5), &start(2)), alloc::vec![5]),
+            ("wrong predecessor", written(stamp(3, 7, 6), &start(2)), alloc::vec![5]),
+            ("decreasing sequence", written(stamp(3, 4, 5), &start(2)), alloc::vec![5]),
         ] {
             assert_eq!(scan(&[first.clone(), tail].concat()), want, "{name}");
         }
     }
 
     #[test]
-    fn what_a_failed_write_left_is_never_taken_behind_its_successor() {
-        // Frames 5 and 6 failed as one write; 7 has the length of 5 and lies over it.
+    fn scan_ignores_stale_frame_of_failed_write() {
+        // Frames 5 and 6 were one failed write. Frame 7 has the same length as 5 and overwrites it.
         let stale =
             [written(stamp(1, 5, 4), &start(1)), written(stamp(1, 6, 5), &start(2))].concat();
         let new = written(stamp(1, 7, 4), &start(3));

@@ -1,11 +1,12 @@
-//! The journal: turns become durable here, in order, many with one write.
+//! The journal makes turns durable in order, many per write (group commit).
 //!
-//! Rules: one write in flight; turns that end meanwhile go into the next. Two files used in turn;
-//! a file is used again only after a checkpoint that covers all of it. After a failed write every
-//! turn that is not persisted fails, and the next one is written to the same place (see
-//! [`crate::store::journal::frame`] for why what is left of the failed one is harmless). After a failed sync
-//! nothing is written any more: what the sync was to make durable may be lost although a later
-//! one succeeds.
+//! * At most one write is in flight. Turns that end meanwhile go into the next write.
+//! * Two files are used alternately. A file is reused only after a checkpoint covers all of it.
+//! * After a failed write, every unpersisted turn fails and the next turn is written at the same
+//!   position. [`crate::store::journal::frame`] explains why the remains of the failed write are
+//!   harmless.
+//! * After a failed sync nothing more is written, because the data may be lost even if a later sync
+//!   succeeds.
 
 pub(crate) mod frame;
 
@@ -17,23 +18,23 @@ use bytes::Bytes;
 use self::frame::{Entry, Stamp};
 use crate::store::events::{StorageError, TurnId};
 
-/// Generations that files may have been given since the last checkpoint that is durable, at most:
-/// one each. A loss of power may take the first frame of a file and leave those behind it.
+/// Maximum number of generations assigned since the last durable checkpoint: one per file. Recovery
+/// may not see them, because a power loss can lose a file's first frame and keep later ones.
 const GENERATIONS_UNREAD_MAX: u64 = 2;
 
-/// One of the two files.
+/// The state of one of the two journal files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct JournalFile {
     generation: u64,
-    /// Where the next frame goes.
+    /// Position of the next frame.
     end: u64,
-    /// The last persisted turn in it; 0 when there is none.
+    /// The last persisted turn in the file, or 0 if there is none.
     last: u64,
     /// Whether it holds turns that no checkpoint covers.
     needed: bool,
 }
 
-/// A turn that has ended.
+/// A turn that has ended but is not persisted yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Turn {
     sequence: u64,
@@ -48,18 +49,18 @@ pub(crate) struct JournalWrite {
     pub(crate) file: usize,
     pub(crate) position: u64,
     pub(crate) data: Vec<Bytes>,
-    /// Whether this is the first write after the other file was left.
+    /// Whether this is the first write after a switch of files.
     pub(crate) switched: bool,
 }
 
-/// The journal.
+/// The journal's write state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Journal {
     file_bytes: u64,
     files: [JournalFile; 2],
     active: usize,
     generation: u64,
-    /// Recovery's checkpoint is durable and both files may be written over.
+    /// Set once recovery's checkpoint is durable, so that both files may be overwritten.
     ready: bool,
     next_turn: u64,
     persisted: u64,
@@ -69,22 +70,23 @@ pub(crate) struct Journal {
     waiting_bytes: u64,
     writing: Option<Vec<Turn>>,
     writing_end: u64,
-    /// Turns from this one on fail as soon as those before it have ended.
+    /// The first turn that must fail, and the error. Reported once all earlier turns have
+    /// completed.
     doomed: Option<(u64, StorageError)>,
-    /// The node is being told of the doomed turns. Until it has taken that in, what it appends
-    /// builds on them, and fails with them.
+    /// The failure has been reported, but the node has not polled it yet. Until then, new turns
+    /// depend on the failed ones and fail too.
     told: bool,
-    /// Whether its frames may refer to batches in segments.
+    /// Whether frames may contain references to batches in segments.
     refers: bool,
-    /// A write has failed since the last good one, and may have left whole frames. They may name
-    /// to segments, so a frame without entries, of this sequence, goes over them before anything is
-    /// written there.
+    /// The sequence of an empty frame to write next. A failed write may have left complete frames
+    /// that reference segment positions. They must be overwritten before those positions are
+    /// written again.
     cover: Option<u64>,
     faulted: Option<StorageError>,
 }
 
 impl Journal {
-    /// A journal that is not to be written yet.
+    /// Creates a journal. It cannot be written until the first checkpoint is durable.
     pub(crate) fn new(file_bytes: u64, refers: bool) -> Self {
         Self {
             file_bytes,
@@ -108,10 +110,13 @@ impl Journal {
         }
     }
 
-    /// Goes on after what recovery found. Both files are needed until a checkpoint says otherwise.
-    /// Their next generations are new also where frames were lost, with their numbers: what is left
-    /// behind those must not follow the next ones. The one in between is that of the checkpoint which
-    /// ends the start: all that a later start finds below it was covered, or dropped.
+    /// Resumes from the state that recovery found. Both files stay needed until a checkpoint covers
+    /// them.
+    ///
+    /// The generation skips any values that lost frames may have used, so that stale frames behind
+    /// those cannot appear to follow new ones. One more value is skipped for the checkpoint that
+    /// ends recovery: any lower generation that a later recovery finds was either covered or
+    /// discarded.
     pub(crate) fn recovered(&mut self, generation: u64, persisted: u64, next_turn: u64) {
         let generation = generation.saturating_add(GENERATIONS_UNREAD_MAX + 1);
         self.generation = generation;
@@ -122,43 +127,43 @@ impl Journal {
         }
     }
 
-    /// Bytes a turn may have in the journal.
+    /// Returns the maximum size of a turn.
     pub(crate) const fn max_turn_bytes(&self) -> u64 {
         self.file_bytes
     }
 
-    /// Bytes the open turn takes so far.
+    /// Returns the current size of the open turn.
     pub(crate) const fn turn_bytes(&self) -> u64 {
         self.open_bytes
     }
 
-    /// The last persisted turn; 0 when there is none.
+    /// Returns the last persisted turn, or 0 if there is none.
     pub(crate) const fn persisted(&self) -> u64 {
         self.persisted
     }
 
-    /// The last turn that has ended, persisted or not; 0 when there is none.
+    /// Returns the last ended turn, persisted or not, or 0 if there is none.
     pub(crate) const fn ended(&self) -> u64 {
         self.next_turn - 1
     }
 
-    /// Highest generation given to a file.
+    /// Returns the highest generation assigned to a file.
     pub(crate) const fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Whether a turn is not persisted yet.
+    /// Returns whether any ended turn is not persisted yet.
     pub(crate) fn is_busy(&self) -> bool {
         self.writing.is_some() || !self.waiting.is_empty()
     }
 
-    /// Adds to the open turn.
+    /// Adds an entry to the open turn.
     pub(crate) fn push(&mut self, entry: Entry) {
         self.open_bytes = self.open_bytes.saturating_add(entry.size());
         self.open.push(entry);
     }
 
-    /// Ends the open turn. Turns that cannot be held are failed, after those before them.
+    /// Ends the open turn. A turn that cannot be queued fails after the earlier turns complete.
     pub(crate) fn end_turn(&mut self) -> Option<TurnId> {
         if self.open.is_empty() {
             return None;
@@ -183,13 +188,13 @@ impl Journal {
         Some(TurnId(sequence))
     }
 
-    /// Bytes of turns that may wait: as much as one file.
+    /// Returns the maximum total size of the queued turns, which is the size of one file.
     const fn held_bytes_max(&self) -> u64 {
         self.file_bytes
     }
 
-    /// The next write, when none is in flight and there is room. `refer` may put references in place
-    /// of batches that go to their segments first.
+    /// Returns the next write, if none is in flight and there is space. `refer` may replace batches
+    /// with references, for direct segment writes.
     pub(crate) fn next_write(
         &mut self,
         max_bytes: u64,
@@ -220,7 +225,8 @@ impl Journal {
         Some(JournalWrite { file: self.active, position: active.end, data, switched })
     }
 
-    /// Takes out the turns that go into one write, as if all of their batches went along.
+    /// Dequeues the turns for one write. Sizes are computed as if no batch were replaced by a
+    /// reference.
     fn next_group(&mut self, begin: u64, max_bytes: u64) -> Vec<Turn> {
         let (mut turns, mut end) = (Vec::new(), begin);
         while let Some(turn) = self.waiting.front() {
@@ -237,11 +243,12 @@ impl Journal {
         turns
     }
 
-    /// Makes the active file one that has room for a frame; `None` when neither has.
+    /// Ensures that the active file has space for a frame. Returns whether it switched files, or
+    /// `None` if neither file has space.
     fn make_room(&mut self, bytes: u64) -> Option<bool> {
         let active = self.files[self.active];
         let fits = active.end.saturating_add(bytes) <= self.file_bytes;
-        // A covered file is left even if it has room: a checkpoint begins a new use.
+        // After a checkpoint covers the active file, switch even if it still has space.
         if fits && (active.needed || active.end == 0) && active.generation > 0 {
             return Some(false);
         }
@@ -256,7 +263,7 @@ impl Journal {
         Some(true)
     }
 
-    /// Whether turns wait for a checkpoint to free a file.
+    /// Returns whether turns are waiting for a checkpoint to free a file.
     pub(crate) fn is_stalled(&self) -> bool {
         let Some(first) = self.waiting.front() else { return false };
         let active = self.files[self.active];
@@ -267,24 +274,24 @@ impl Journal {
             && self.files[1 - self.active].needed
     }
 
-    /// Bytes of the turns that wait for the next write.
+    /// Returns the total size of the turns queued for the next write.
     pub(crate) const fn waiting_bytes(&self) -> u64 {
         self.waiting_bytes
     }
 
-    /// Bytes that can be written before turns have to wait for a checkpoint.
+    /// Returns how many bytes can be written before turns must wait for a checkpoint.
     pub(crate) fn room_bytes(&self) -> u64 {
         let other = if self.files[1 - self.active].needed { 0 } else { self.file_bytes };
         self.file_bytes.saturating_sub(self.files[self.active].end).saturating_add(other)
     }
 
-    /// Whether more than half of it is not covered by a checkpoint.
+    /// Returns whether more than half of the journal is not covered by a checkpoint.
     pub(crate) fn is_half_full(&self) -> bool {
         let needed = |file: &JournalFile| if file.needed { file.end } else { 0 };
         needed(&self.files[0]).saturating_add(needed(&self.files[1])) > self.file_bytes
     }
 
-    /// The write in flight is done: its entries, in order.
+    /// Completes the in-flight write and returns its entries in order.
     pub(crate) fn write_done(&mut self) -> Vec<Entry> {
         let turns = self.writing.take().unwrap_or_default();
         self.cover = None;
@@ -301,10 +308,11 @@ impl Journal {
         turns.into_iter().flat_map(|turn| turn.entries).collect()
     }
 
-    /// The write in flight failed, or what waits has no room: everything not persisted fails.
+    /// Fails all unpersisted turns, because the in-flight write failed or there is no space for the
+    /// queued turns.
     pub(crate) fn fail(&mut self, error: StorageError) {
         if self.told {
-            // Nothing was taken in since.
+            // No turn has been queued since the previous failure was reported.
             return;
         }
         let first = self.persisted.saturating_add(1);
@@ -313,12 +321,12 @@ impl Journal {
         self.waiting.clear();
         self.waiting_bytes = 0;
         if any {
-            // The turns in the write have numbers from `first` on or above it; none lies below.
+            // All unpersisted turns have sequences of at least `first`.
             self.doomed = Some((first, error));
         }
     }
 
-    /// Nothing is written any more.
+    /// Stops all further writes after a fatal error.
     pub(crate) fn fault(&mut self, error: StorageError) {
         self.faulted = Some(error);
         if self.writing.is_none() {
@@ -326,7 +334,7 @@ impl Journal {
         }
     }
 
-    /// The turns that fail now, because everything before them has ended.
+    /// Returns the first failed turn and its error, once all earlier turns have completed.
     pub(crate) fn take_failed(&mut self) -> Option<(TurnId, StorageError)> {
         if self.is_busy() || self.told {
             return None;
@@ -336,7 +344,8 @@ impl Journal {
         Some((TurnId(from), error))
     }
 
-    /// The node knows of the turns that [`Journal::take_failed`] named: the next one counts again.
+    /// Records that the node has seen the failure from [`Journal::take_failed`], so new turns are
+    /// accepted again.
     pub(crate) fn failure_taken_in(&mut self) {
         self.doomed = None;
         self.told = false;
@@ -346,13 +355,13 @@ impl Journal {
         }
     }
 
-    /// Forgets what the open turn was to hold.
+    /// Discards the entries of the open turn.
     pub(crate) fn discard_open_turn(&mut self) {
         self.open.clear();
         self.open_bytes = frame::HEADER_BYTES;
     }
 
-    /// A checkpoint of everything up to `sequence` is durable.
+    /// Records that a checkpoint covering all turns up to `sequence` is durable.
     pub(crate) fn checkpointed(&mut self, sequence: u64) {
         self.ready = true;
         let busy = self.writing.is_some().then_some(self.active);
@@ -369,7 +378,7 @@ mod tests {
     use super::*;
     use crate::types::PartitionId;
 
-    /// A turn of 65 bytes.
+    /// Ends a turn of 65 bytes.
     fn turn(journal: &mut Journal) -> Option<TurnId> {
         journal.push(Entry::LogStart { id: PartitionId::METADATA, offset: 0 });
         journal.end_turn()
@@ -386,9 +395,9 @@ mod tests {
     }
 
     #[test]
-    fn turns_that_end_during_a_write_go_into_the_next_one() {
+    fn turns_ended_during_a_write_go_into_the_next_write() {
         let mut journal = ready(1000);
-        assert_eq!(journal.end_turn(), None, "a turn without changes is none");
+        assert_eq!(journal.end_turn(), None, "an empty turn gets no id");
         assert_eq!(turn(&mut journal), Some(TurnId(1)));
         assert_eq!(write(&mut journal), Some((0, 0)));
         turn(&mut journal);
@@ -401,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn files_alternate_and_a_full_journal_waits_for_a_checkpoint() {
+    fn files_alternate_and_full_journal_waits_for_checkpoint() {
         let mut journal = ready(100);
         for (file, position) in [(0, 0), (1, 0)] {
             turn(&mut journal);
@@ -413,20 +422,24 @@ mod tests {
         assert_eq!(write(&mut journal), None);
         assert!(journal.is_stalled());
         journal.checkpointed(1);
-        assert_eq!(write(&mut journal), Some((0, 0)), "turn 1 was covered, turn 2 is not");
+        assert_eq!(
+            write(&mut journal),
+            Some((0, 0)),
+            "the checkpoint covers turn 1 but not turn 2"
+        );
         assert_eq!(journal.generation(), 3);
     }
 
     #[test]
-    fn a_turn_that_ends_before_the_node_knows_of_a_failure_fails_with_it() {
+    fn turn_fails_if_earlier_failure_is_not_yet_acknowledged() {
         let mut journal = ready(1000);
         turn(&mut journal);
         write(&mut journal);
         journal.fail(StorageError::NoSpace);
         assert_eq!(journal.take_failed(), Some((TurnId(1), StorageError::NoSpace)));
-        assert_eq!(turn(&mut journal), Some(TurnId(2)), "made on top of turn 1");
+        assert_eq!(turn(&mut journal), Some(TurnId(2)), "turn 2 depends on turn 1");
         assert_eq!(write(&mut journal), None);
-        assert_eq!(journal.take_failed(), None, "the node will take back turn 2 with turn 1");
+        assert_eq!(journal.take_failed(), None, "the node rolls back turn 2 together with turn 1");
         journal.failure_taken_in();
         turn(&mut journal);
         assert_eq!(write(&mut journal), Some((0, 0)));
@@ -435,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_fails_all_that_is_not_persisted_and_the_place_is_used_again() {
+    fn failed_write_fails_unpersisted_turns_and_reuses_position() {
         let mut journal = ready(1000);
         turn(&mut journal);
         write(&mut journal);
@@ -451,23 +464,23 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_that_cannot_be_held_fails_after_those_before_it() {
+    fn turn_over_queue_limit_fails_after_earlier_turns_complete() {
         let mut journal = ready(70);
         turn(&mut journal);
         write(&mut journal);
         turn(&mut journal);
-        assert_eq!(turn(&mut journal), Some(TurnId(3)), "one file's worth waits already");
+        assert_eq!(turn(&mut journal), Some(TurnId(3)), "the queue is already at its limit");
         assert_eq!(journal.take_failed(), None);
         journal.write_done();
         write(&mut journal);
-        assert_eq!(turn(&mut journal), Some(TurnId(4)), "fails with the one before it");
+        assert_eq!(turn(&mut journal), Some(TurnId(4)), "turn 4 fails together with turn 3");
         assert_eq!(journal.take_failed(), None);
         journal.write_done();
         assert_eq!(journal.take_failed(), Some((TurnId(3), StorageError::JournalFull)));
     }
 
     #[test]
-    fn after_a_fault_every_turn_fails() {
+    fn every_turn_fails_after_fatal_error() {
         let mut journal = ready(1000);
         turn(&mut journal);
         write(&mut journal);

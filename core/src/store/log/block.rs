@@ -1,16 +1,16 @@
-//! A batch as the storage handles it: a decoded header and shared bytes, whether it came from a
-//! partition, the journal or a segment.
+//! The store's representation of a batch: a decoded header and shared bytes, whether the batch came
+//! from a partition, the journal or a segment.
 
 use bytes::{Buf, Bytes};
 
 use crate::batch::{BatchHeader, StoredBatch};
 use crate::types::{Decision, Offset};
 
-/// One whole batch at its place in the log.
+/// A complete batch with its assigned offsets.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Block {
     pub(crate) header: BatchHeader,
-    /// The bytes in order; the second part is empty when all of it is in one buffer.
+    /// The bytes in order. The second part is empty if the batch is in a single buffer.
     parts: [Bytes; 2],
 }
 
@@ -20,10 +20,10 @@ impl From<StoredBatch> for Block {
     }
 }
 
-/// Why bytes that should begin with a batch do not.
+/// The reason why a batch could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unreadable {
-    /// The batch is longer than the bytes at hand; its size, when the length field was there.
+    /// The batch is incomplete. Holds its size if the header was available.
     Short(Option<usize>),
     /// Bad magic, length, offsets or CRC.
     Damaged,
@@ -49,18 +49,18 @@ impl Block {
         Ok(Self { header, parts: [bytes.split_to(size), Bytes::new()] })
     }
 
-    /// The bytes, in order; empty parts left out.
+    /// Returns the non-empty buffers in order.
     pub(crate) fn bytes(&self) -> impl Iterator<Item = &Bytes> {
         self.parts.iter().filter(|part| !part.is_empty())
     }
 
-    /// Bytes of the batch.
+    /// Returns the size of the batch in bytes.
     pub(crate) fn size(&self) -> u64 {
         (self.parts[0].len() as u64).saturating_add(self.parts[1].len() as u64)
     }
 
-    /// The decision and coordinator epoch of a control batch; `None` for data and for control
-    /// records that are no transaction markers.
+    /// Returns the decision and coordinator epoch of a transaction marker, or `None` for any other
+    /// batch.
     pub(crate) fn marker(&self) -> Option<(Decision, i32)> {
         if !self.header.is_control() {
             return None;
@@ -90,13 +90,13 @@ impl Block {
         Some((decision, record.try_get_i32().ok()?))
     }
 
-    /// The offset after the last record.
+    /// Returns the offset after the last record.
     pub(crate) const fn end(&self) -> Offset {
         self.header.last_offset().saturating_add(1)
     }
 }
 
-/// A zigzag varint of up to ten bytes.
+/// Reads a zigzag varint of up to ten bytes.
 fn varint(bytes: &mut &[u8]) -> Option<i64> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use crate::store::testing::{batch_at, seal};
 
-    /// A good batch with other bytes at a place, and a CRC that agrees with them.
+    /// Builds a batch with `with` written at position `at` and a matching CRC.
     fn changed(at: usize, with: &[u8]) -> Bytes {
         let mut bytes = batch_at(5, 2, b"v", 1).parts[0].to_vec();
         bytes[at..at + with.len()].copy_from_slice(with);
@@ -125,14 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_whose_numbers_cannot_be_is_damaged_though_its_crc_is_right() {
+    fn invalid_header_fields_are_rejected_despite_valid_crc() {
         assert!(Block::split_from(&mut changed(0, &[])).is_ok());
         for (what, at, with) in [
-            ("base offset below 0", 0, &(-1_i64).to_be_bytes()[..]),
-            ("no room for its records", 0, &(i64::MAX - 5).to_be_bytes()),
+            ("negative base offset", 0, &(-1_i64).to_be_bytes()[..]),
+            ("base offset too close to overflow", 0, &(i64::MAX - 5).to_be_bytes()),
             ("shorter than a header", 8, &10_i32.to_be_bytes()),
-            ("another format", 16, &[1]),
-            ("records below the base offset", 23, &(-1_i32).to_be_bytes()),
+            ("wrong magic", 16, &[1]),
+            ("negative last offset delta", 23, &(-1_i32).to_be_bytes()),
         ] {
             let mut bytes = changed(at, with);
             assert_eq!(Block::split_from(&mut bytes), Err(Unreadable::Damaged), "{what}");
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_control_record_is_a_marker_only_with_all_of_its_key_and_value() {
+    fn marker_requires_complete_key_and_value() {
         let record = |key: &[u8], value: &[u8]| {
             let mut record = alloc::vec![0, 0, 0, 2 * key.len() as u8];
             record.extend(key);
@@ -157,14 +157,14 @@ mod tests {
         let (commit, value) = ([0, 0, 0, 1], [0, 0, 0, 0, 0, 7]);
         assert_eq!(record(&commit, &value), Some((Decision::Commit, 7)));
         assert_eq!(record(&[0, 0, 0, 0], &value), Some((Decision::Abort, 7)));
-        assert_eq!(record(&[0, 0, 0, 2], &value), None, "another kind of control record");
+        assert_eq!(record(&[0, 0, 0, 2], &value), None, "not a transaction marker");
         assert_eq!(record(&[0, 0, 0], &value), None);
         assert_eq!(record(&commit, &value[..5]), None);
         assert_eq!(record(&commit, &[0, 0, 0, 0, 0, 7, 0, 0]), Some((Decision::Commit, 7)));
     }
 
     #[test]
-    fn varints_are_zigzag_of_up_to_ten_bytes() {
+    fn varint_decodes_zigzag_of_up_to_ten_bytes() {
         let read = |mut bytes: &[u8]| varint(&mut bytes);
         for (bytes, value) in [
             (&[0][..], Some(0)),

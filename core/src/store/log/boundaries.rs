@@ -1,40 +1,40 @@
-//! Where batches begin in a segment's file, as far as that is known, and what of it was checked in
-//! this life.
+//! Tracks known batch boundaries in a segment file, and which ranges have been verified since
+//! startup.
 //!
-//! What was checked once can be sent from its file without being read. An answer begins and ends
-//! between two batches, so some of those places are kept: one in so many bytes, which takes next to
-//! no memory.
+//! A verified range can be sent directly from the file without being read. A response must begin
+//! and end at a batch boundary, so a sparse set of boundaries is kept, which takes very little
+//! memory.
 //!
 //! Rules:
-//! * What follows a start, up to the next one, is checked when each batch in it was: appended by
-//!   this life, or read and held against its CRC. Behind the last one that goes for everything up
-//!   to the segment's end, however long it grows.
-//! * A life begins without any: while a broker is down nobody sees what becomes of its disk.
+//! * The range from one boundary to the next is verified if every batch in it was either appended
+//!   since startup or read and checked against its CRC. The range of the last boundary extends to
+//!   the end of the segment, even as the segment grows.
+//! * Nothing is verified at startup, because the disk may have changed while the broker was down.
 
 use alloc::vec::Vec;
 
 use crate::types::Offset;
 
-/// A place between two batches.
+/// A boundary between two batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
-    /// Of the next record.
+    /// Offset of the next record.
     pub(crate) offset: Offset,
-    /// Bytes of the segment before it.
+    /// Byte position in the segment.
     pub(crate) position: u64,
 }
 
-/// One start that is kept.
+/// A recorded batch boundary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Boundary {
     offset: Offset,
-    /// A segment takes no batch behind the first 2 GiB.
+    /// No batch starts beyond the first 2 GiB of a segment.
     position: u32,
-    /// Whether what follows, up to the next start, was checked.
+    /// Whether the range up to the next boundary has been verified.
     checked: bool,
 }
 
-/// The starts that are known of one segment, ascending.
+/// The known boundaries of one segment, in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Boundaries {
     known: Vec<Boundary>,
@@ -47,20 +47,21 @@ impl Boundary {
 }
 
 impl Boundaries {
-    /// A batch was appended here. Starts are to lie `apart` bytes from each other.
+    /// Records that a batch was appended at `at`. Boundaries are kept at least `apart` bytes from
+    /// each other.
     pub(crate) fn appended(&mut self, at: Gap, apart: u64) {
         let goes_on = self.known.last().is_some_and(|last| {
             last.checked && at.position.saturating_sub(last.position.into()) < apart
         });
         if !goes_on {
-            // One that was kept as the segment's end.
+            // Replace a boundary that was recorded at the end of the segment.
             self.known.pop_if(|last| u64::from(last.position) == at.position);
             self.keep(self.known.len(), at, true);
         }
     }
 
-    /// The starts from just this offset on, as long as all that lies between them was checked, and
-    /// whether what follows the last one was, too.
+    /// Returns the boundaries starting exactly at `offset`, for as long as the ranges between them
+    /// are verified. Each is paired with whether the range after it is verified.
     pub(crate) fn from(&self, offset: Offset) -> impl Iterator<Item = (Gap, bool)> {
         let first = self.known.binary_search_by_key(&offset, |start| start.offset);
         let known = self.known.get(first.unwrap_or(self.known.len())..).unwrap_or(&[]);
@@ -71,13 +72,14 @@ impl Boundaries {
             .map(|start| (start.gap(), start.checked))
     }
 
-    /// The last start at or before a position.
+    /// Returns the last boundary at or before a position.
     pub(crate) fn before(&self, position: u64) -> Option<Gap> {
         let after = self.known.partition_point(|start| u64::from(start.position) <= position);
         Some(self.known[after.checked_sub(1)?].gap())
     }
 
-    /// Somebody begins to check batch after batch. Starts are to lie `apart` bytes from each other.
+    /// Begins verifying consecutive batches. Boundaries are kept at least `apart` bytes from each
+    /// other.
     pub(crate) const fn walk(&mut self, apart: u64) -> Walk<'_> {
         Walk { boundaries: self, apart, end: None, is_sure: false, from: None }
     }
@@ -89,21 +91,22 @@ impl Boundaries {
     }
 }
 
-/// Batches of a segment that are being checked, one after the other.
+/// Records the verification of consecutive batches of a segment.
 pub(crate) struct Walk<'a> {
     boundaries: &'a mut Boundaries,
     apart: u64,
-    /// Where the last batch ends.
+    /// The end of the last batch.
     end: Option<Gap>,
-    /// No CRC covers a batch's offset: it is right when it follows the batch before, or begins the
-    /// file, or was known already.
+    /// Whether the offsets can be trusted. The CRC does not cover a batch's offset, so it is
+    /// trusted only if the batch follows a previous one, begins the file or starts at a known
+    /// boundary.
     is_sure: bool,
-    /// The last start that was passed: everything since then was checked.
+    /// Index of the last boundary passed. Everything after it has been verified.
     from: Option<usize>,
 }
 
 impl Walk<'_> {
-    /// A batch is in order, and follows the one of the last call.
+    /// Records a valid batch that follows the batch of the previous call.
     pub(crate) fn batch(&mut self, start: Gap, end: Gap) {
         let follows = self.end.replace(end).is_some();
         self.is_sure |=
@@ -113,7 +116,7 @@ impl Walk<'_> {
         }
     }
 
-    /// There are no more, or the rest is not looked at.
+    /// Finishes the verification, at the end of the segment or earlier.
     pub(crate) fn finish(mut self, segments_end: Option<Gap>) {
         let Some(end) = self.end else { return };
         if self.is_sure {
@@ -141,7 +144,7 @@ impl Walk<'_> {
         self.from = Some(next);
     }
 
-    /// Everything behind this start, up to the next one, was checked if the walk passed it.
+    /// Marks the range after this boundary as verified, if the verification passed the boundary.
     fn end_stretch(&mut self, start: Option<usize>) {
         if let Some(start) = start.filter(|_| self.from == start) {
             self.boundaries.known[start].checked = true;
@@ -153,12 +156,12 @@ impl Walk<'_> {
 mod tests {
     use super::*;
 
-    /// Batches of ten bytes with one record each.
+    /// Returns the start of batch `number`. Each batch has ten bytes and one record.
     fn gap(number: u64) -> Gap {
         Gap { offset: number.cast_signed(), position: 10 * number }
     }
 
-    /// Checks the batches of a range.
+    /// Verifies a range of batches.
     fn walk(starts: &mut Boundaries, batches: core::ops::Range<u64>) {
         let mut walk = starts.walk(30);
         batches.for_each(|number| walk.batch(gap(number), gap(number + 1)));
@@ -169,51 +172,55 @@ mod tests {
         starts.known.iter().map(|start| (start.offset, start.checked)).collect()
     }
 
-    /// How far a reader gets from a start, below an offset.
+    /// Returns the last boundary up to `below` that a zero-copy read from `from` can reach.
     fn reach(starts: &Boundaries, from: i64, below: i64) -> Option<(i64, bool)> {
         let within = starts.from(from).take_while(|(gap, _)| gap.offset <= below);
         within.last().map(|(gap, goes_on)| (gap.offset, goes_on))
     }
 
     #[test]
-    fn what_is_appended_is_checked_and_has_a_start_now_and_then() {
+    fn appended_batches_are_verified_with_sparse_boundaries() {
         let mut starts = Boundaries::default();
         (4..12).for_each(|number| starts.appended(gap(number), 30));
         assert_eq!(known(&starts), [(4, true), (7, true), (10, true)]);
         assert_eq!(reach(&starts, 4, 100), Some((10, true)));
         assert_eq!(reach(&starts, 4, 9), Some((7, true)));
         assert_eq!(reach(&starts, 7, 9), Some((7, true)));
-        assert_eq!(reach(&starts, 5, 100), None, "no start is known there");
+        assert_eq!(reach(&starts, 5, 100), None, "offset 5 is not a known boundary");
     }
 
     #[test]
-    fn what_is_read_once_is_checked_between_the_starts_that_were_passed() {
+    fn reading_verifies_ranges_between_passed_boundaries() {
         let mut starts = Boundaries::default();
         walk(&mut starts, 0..7);
-        assert_eq!(known(&starts), [(0, true), (3, true), (6, false)], "7 is on the way");
+        assert_eq!(
+            known(&starts),
+            [(0, true), (3, true), (6, false)],
+            "the range after 6 is only partly verified"
+        );
         assert_eq!(reach(&starts, 0, 100), Some((6, false)));
         walk(&mut starts, 5..9);
         assert_eq!(known(&starts), [(0, true), (3, true), (6, true), (9, false)]);
         walk(&mut starts, 13..15);
         walk(&mut starts, 10..16);
-        assert_eq!(reach(&starts, 0, 100), Some((9, false)), "nobody looked at the next one");
+        assert_eq!(reach(&starts, 0, 100), Some((9, false)), "batch 9 has not been verified");
         walk(&mut starts, 9..14);
         assert_eq!(reach(&starts, 0, 100), Some((14, false)));
     }
 
     #[test]
-    fn a_batch_that_follows_none_may_lie_about_its_offset() {
+    fn offset_of_first_batch_in_a_read_is_not_trusted() {
         let mut starts = Boundaries::default();
         walk(&mut starts, 5..6);
         assert_eq!(known(&starts), []);
         walk(&mut starts, 5..7);
         assert_eq!(known(&starts), [(6, false)]);
         walk(&mut starts, 6..9);
-        assert_eq!(known(&starts), [(6, true), (9, false)], "it was known already");
+        assert_eq!(known(&starts), [(6, true), (9, false)], "boundary 6 was already known");
     }
 
     #[test]
-    fn what_is_appended_behind_what_nobody_checked_has_a_start_of_its_own() {
+    fn append_after_unverified_range_gets_its_own_boundary() {
         for read in [4, 5] {
             let mut starts = Boundaries::default();
             walk(&mut starts, 0..read);
@@ -225,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_goes_on_where_the_segments_end_was_kept() {
+    fn append_reuses_boundary_at_segment_end() {
         let mut starts = Boundaries::default();
         walk(&mut starts, 0..3);
         assert_eq!(known(&starts), [(0, true), (3, false)]);
@@ -234,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_to_the_end_checks_what_is_behind_the_last_start() {
+    fn reading_to_segment_end_verifies_last_range() {
         for (from, checked) in [(0, true), (3, true), (4, false)] {
             let mut starts = Boundaries::default();
             walk(&mut starts, 0..4);
@@ -246,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_stay_apart_in_whatever_order_they_are_seen() {
+    fn boundaries_keep_minimum_spacing_in_any_read_order() {
         let mut starts = Boundaries::default();
         (0..100).rev().for_each(|number| walk(&mut starts, number..number + 2));
         let positions: Vec<u32> = starts.known.iter().map(|start| start.position).collect();
@@ -255,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_start_before_a_position_may_be_there() {
+    fn boundary_lookup_includes_exact_position() {
         let mut starts = Boundaries::default();
         assert_eq!(starts.before(100), None);
         walk(&mut starts, 2..9);

@@ -1,7 +1,8 @@
-//! Recent batches in memory, bounded over all logs, first in first out.
+//! A FIFO cache of recent batches, with one size limit over all logs.
 //!
-//! The batches are in their logs; here is their order and their sum. What is not in a segment file
-//! yet is never dropped, and nothing that came after it is: bounded by the journal.
+//! The batches are stored in their logs. This module tracks their order and total size. Eviction
+//! stops at the first batch that is not in a segment file yet, so the cache can exceed its limit.
+//! The journal size bounds the excess.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -9,51 +10,51 @@ use crate::store::log::Log;
 use crate::store::log::block::Block;
 use crate::types::{Offset, PartitionId};
 
-/// Headers, references and list entries of one batch, rounded up.
+/// Memory overhead per batch for headers, references and list entries, rounded up.
 const AROUND_A_BATCH_BYTES: u64 = 512;
 
-/// Batches for which a log may keep room without having them.
+/// Capacity, in batches, below which a log's queue is not shrunk.
 const ROOM_KEPT: usize = 64;
 
-/// The order in which batches were persisted.
+/// The total size of the cached batches and the order in which they were persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Cache {
     max_bytes: u64,
     bytes: u64,
-    /// Log and base offset; entries of dropped logs are skipped when their turn comes.
+    /// Log and base offset of each batch. Eviction skips entries of deleted logs.
     order: VecDeque<(PartitionId, Offset)>,
 }
 
 impl Cache {
-    /// An empty cache.
+    /// Creates an empty cache.
     pub(crate) const fn new(max_bytes: u64) -> Self {
         Self { max_bytes, bytes: 0, order: VecDeque::new() }
     }
 
-    /// What it holds beyond its bound, because that is not in segment files yet.
+    /// Returns the bytes by which unwritten batches make the cache exceed its limit.
     pub(crate) const fn excess_bytes(&self) -> u64 {
         self.bytes.saturating_sub(self.max_bytes)
     }
 
-    /// A batch is being added to its log.
+    /// Accounts for a batch that is added to its log.
     pub(crate) fn added(&mut self, id: PartitionId, block: &Block) {
         self.bytes = self.bytes.saturating_add(cost(block));
         self.order.push_back((id, block.header.base_offset));
     }
 
-    /// A batch was taken out of its log.
+    /// Accounts for a batch that was removed from its log.
     pub(crate) fn removed(&mut self, block: &Block) {
         self.bytes = self.bytes.saturating_sub(cost(block));
     }
 
-    /// A log goes, and its batches with it.
+    /// Accounts for the removal of a log and all its batches.
     pub(crate) fn dropped(&mut self, log: &Log) {
         let bytes: u64 = log.recent.batches.iter().map(|batch| cost(&batch.block)).sum();
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// Drops the oldest batches until the rest fits. Names the log that keeps it from that,
-    /// because its oldest batch is not in its segment yet.
+    /// Evicts the oldest batches until the cache is within its limit. If an unwritten batch blocks
+    /// eviction, returns its log.
     pub(crate) fn evict(&mut self, logs: &mut BTreeMap<PartitionId, Log>) -> Option<PartitionId> {
         while self.bytes > self.max_bytes {
             let (id, base_offset) = self.order.front()?;
@@ -74,7 +75,8 @@ impl Cache {
     }
 }
 
-/// Gives back the room of batches that went: a log that was busy once would keep megabytes for good.
+/// Shrinks a log's batch queue. Otherwise a log that was busy once would keep megabytes of capacity
+/// forever.
 fn give_back_room(log: &mut Log) {
     let (count, room) = (log.recent.batches.len(), log.recent.batches.capacity());
     if room > ROOM_KEPT && count < room / 4 {
@@ -82,7 +84,7 @@ fn give_back_room(log: &mut Log) {
     }
 }
 
-/// What a batch takes in memory: its bytes, and what is kept around them.
+/// Returns the memory that a batch uses, including overhead.
 fn cost(block: &Block) -> u64 {
     block.size().saturating_add(AROUND_A_BATCH_BYTES)
 }
@@ -94,7 +96,7 @@ mod tests {
     use crate::types::{TopicId, TopicPartition};
 
     #[test]
-    fn what_a_cleaning_takes_out_is_given_back_whole() {
+    fn removing_a_batch_releases_its_full_cost() {
         let mut cache = Cache::new(1_000_000);
         let block = batch(0, 3, b"value");
         let id = PartitionId { topic_id: TopicId(1), partition: 0 };
@@ -104,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_was_busy_keeps_no_room_for_it() {
+    fn eviction_shrinks_batch_queue_capacity() {
         let id = PartitionId { topic_id: TopicId(1), partition: 0 };
         let mut cache = Cache::new(2_000);
         let mut log = Log::new(id, TopicPartition::new("t", 0), 1 << 30);

@@ -1,32 +1,32 @@
-//! What a log has outside its folder: files that somebody else keeps, which are read where they are.
+//! A log's remote files, which are stored outside its directory and read in place.
 //!
-//! They begin where the log does and may reach into its segments. So a segment is a copy as soon as they
-//! reach behind it, and may go.
+//! They begin at the start of the log and may overlap its local segments. A segment that they cover
+//! completely is only a cached copy and may be evicted.
 
 use alloc::collections::VecDeque;
 
 use crate::file::Elsewhere;
 use crate::types::Offset;
 
-/// Places that are remembered of one log: so many readers can read on without a search.
+/// Number of read positions remembered per log, so this many consumers can continue without a scan.
 const PLACES_MAX: usize = 256;
 
-/// The files of a log that are elsewhere.
+/// The remote files of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Away {
-    /// Ascending, without gaps.
+    /// In ascending order, without gaps.
     pub(crate) files: VecDeque<Elsewhere>,
-    /// The offset behind all that ever were.
+    /// The highest end offset of any remote file so far.
     pub(crate) end: Offset,
-    /// They were compacted below this offset, and the segments were not.
+    /// Below this offset the remote files were compacted, but the local segments were not.
     pub(crate) holes_end: Offset,
-    /// Where reads have ended: the file's base, the offset behind a batch, and its position. These
-    /// files have no index.
+    /// Where recent reads ended: the file's base offset, the offset after a batch, and its
+    /// position. Remote files have no index.
     places: VecDeque<(Offset, Offset, u64)>,
 }
 
 impl Away {
-    /// Takes files in place of those with the same offsets; whether there were any.
+    /// Adds files, replacing those that cover the same offsets. Returns whether any were replaced.
     pub(crate) fn take(&mut self, new: &[Elsewhere]) -> bool {
         let (Some(first), Some(last)) = (new.first(), new.last()) else { return false };
         let [from, to] = [first.base, last.end].map(|end| self.below(end));
@@ -37,7 +37,7 @@ impl Away {
         from < to
     }
 
-    /// How many files end at an offset or before it.
+    /// Returns the number of files that end at or before `offset`.
     fn below(&self, offset: Offset) -> usize {
         self.files.partition_point(|file| file.end <= offset)
     }
@@ -46,12 +46,13 @@ impl Away {
         self.files.drain(..self.below(offset));
     }
 
-    /// The file that has an offset.
+    /// Returns the file that contains `offset`.
     pub(crate) fn file_of(&self, offset: Offset) -> Option<&Elsewhere> {
         self.files.get(self.below(offset))
     }
 
-    /// The position of a batch at or before the one that holds `offset`, in the file of this base.
+    /// Returns the position of a batch at or before the one that contains `offset`, in the file
+    /// with this base offset.
     pub(crate) fn position_for(&self, base: Offset, offset: Offset) -> u64 {
         let before = self.places.iter().filter(|(of, at, _)| *of == base && *at <= offset);
         before.map(|(.., position)| *position).max().unwrap_or(0)
@@ -62,7 +63,8 @@ impl Away {
         self.places.push_front((base, offset, position));
     }
 
-    /// Bytes below an offset. Of the file that it lies in they are estimated.
+    /// Returns the number of bytes below `offset`. The share of the file that contains it is
+    /// estimated.
     pub(crate) fn bytes_below(&self, offset: Offset) -> u64 {
         let share = |file: &Elsewhere| {
             let below = file.end.min(offset).abs_diff(file.base);

@@ -7,21 +7,21 @@ use super::Log;
 use super::cache::Cache;
 use crate::types::PartitionId;
 
-/// The logs, and whose folder is whose.
+/// The logs, indexed by id and by directory name.
 #[derive(Clone, Debug)]
 pub(crate) struct Logs {
     pub(crate) by_id: BTreeMap<PartitionId, Log>,
-    /// Logs whose durable bytes are damaged: they are there, and not served.
+    /// Logs that exist but are not served because their durable data is corrupt.
     pub(crate) damaged: BTreeSet<PartitionId>,
-    /// Whose log each folder is.
+    /// The log that owns each directory.
     pub(crate) folders: BTreeMap<String, PartitionId>,
-    /// How many this life created so far.
+    /// Number of logs created since startup.
     pub(crate) created: u64,
     pub(crate) cache: Cache,
 }
 
 impl Logs {
-    /// No logs; their recent batches may take `cache_bytes` in memory.
+    /// Creates an empty registry with a batch cache of `cache_bytes`.
     pub(crate) const fn new(cache_bytes: u64) -> Self {
         Self {
             by_id: BTreeMap::new(),
@@ -32,7 +32,7 @@ impl Logs {
         }
     }
 
-    /// Takes a log out, and its batches out of memory.
+    /// Removes a log and its cached batches.
     pub(crate) fn remove(&mut self, id: PartitionId) -> Option<Log> {
         let log = self.by_id.remove(&id)?;
         self.cache.dropped(&log);

@@ -1,6 +1,8 @@
-//! One log in memory: its segments, the batches not yet in them, and the recent ones.
+//! The in-memory state of one log: its segments, its unwritten batches and its cached recent
+//! batches.
 //!
-//! Everything here is persisted: a batch arrives when its turn's journal write was done.
+//! Everything here is persisted. A batch is added only after its turn's journal write has
+//! completed.
 
 pub(crate) mod block;
 pub(crate) mod boundaries;
@@ -27,34 +29,34 @@ use crate::store::log::elsewhere::Away;
 use crate::store::log::segment::{Limits, Segment};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
-/// How far a log's folder has come into being.
+/// The progress of creating a log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Folder {
-    /// To be created before the first write.
+    /// The directory must be created before the first write.
     Absent,
-    /// It exists; its `partition.metadata` is to be written.
+    /// The directory exists, but `partition.metadata` is not written yet.
     Bare,
-    /// Complete; whether `partition.metadata` is durable.
+    /// The directory is complete. `durable` is whether `partition.metadata` has been synced.
     Present { durable: bool },
 }
 
-/// A log's folder.
+/// A log's directory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LogFolder {
     pub(crate) name: String,
     pub(crate) state: Folder,
 }
 
-/// Where in a log's files bytes lie.
+/// A byte position in a log's segment files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Location {
     /// The segment's base offset.
     pub(crate) segment: Offset,
-    /// Bytes before them in the segment.
+    /// The byte position in the segment.
     pub(crate) position: u64,
 }
 
-/// A batch in memory.
+/// A cached batch and its location.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Cached {
     pub(crate) block: Block,
@@ -63,95 +65,94 @@ pub(crate) struct Cached {
 }
 
 impl Cached {
-    /// Where it begins.
+    /// Returns the boundary at the start of the batch.
     pub(crate) const fn start(&self) -> Gap {
         Gap { offset: self.block.header.base_offset, position: self.position }
     }
 
-    /// Where it ends.
+    /// Returns the boundary at the end of the batch.
     pub(crate) fn end(&self) -> Gap {
         let position = self.position.saturating_add(self.block.size());
         Gap { offset: self.block.end(), position }
     }
 }
 
-/// The newest batches, and how far they are on their way into the segment files.
+/// The most recent batches, and the progress of writing them to the segment files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Recent {
-    /// A gapless end of the log.
+    /// A contiguous suffix of the log.
     pub(crate) batches: VecDeque<Cached>,
-    /// How many of the last of them are not in the segment files yet.
+    /// Number of trailing batches that are not in the segment files yet.
     pub(crate) unwritten: usize,
-    /// Bytes of those.
+    /// Total size of the unwritten batches.
     pub(crate) unwritten_bytes: u64,
-    /// How many of those are being written.
+    /// Number of unwritten batches in the in-flight write.
     pub(crate) in_flight: usize,
-    /// Whether a write, or a step of creating the folder, is in flight.
+    /// Whether a write, or a step of creating the directory, is in flight.
     pub(crate) busy: bool,
-    /// Whether the log is in line for writing.
+    /// Whether the log is in the write queue.
     pub(crate) queued: bool,
 }
 
-/// What the last durable checkpoint says of a log, and what else is known to be on disk.
+/// A log's state in the last durable checkpoint, and what else is known to be on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Durable {
-    /// The snapshot that the checkpoint speaks of.
+    /// The snapshot that the checkpoint references.
     pub(crate) snapshot: Option<SnapshotImage>,
-    /// Offsets of the snapshot files there are, ascending.
+    /// Offsets of the existing snapshot files, in ascending order.
     pub(crate) snapshots: Vec<Offset>,
-    /// What [`files::LOG_START`] says; 0 without one.
+    /// The offset in [`files::LOG_START`], or 0 if there is no such file.
     pub(crate) log_start: Offset,
     pub(crate) leader_epochs: Vec<(i32, Offset)>,
-    /// What the checkpoint file says of the log, as it was described last; empty when it never was.
+    /// The log's encoded checkpoint entry as last captured. Empty if it was never captured.
     pub(crate) entry: Bytes,
-    /// The checkpoint ends here, and the segment it ends in begins at `base`; `None` when there is
-    /// none.
+    /// The log end offset in the checkpoint. `base` is the base offset of the checkpoint's last
+    /// segment, or `None` if no checkpoint includes the log.
     pub(crate) end: Offset,
     pub(crate) base: Option<Offset>,
-    /// The segment whose name is durable because a batch went there before its turn was journaled.
+    /// The segment whose directory entry was synced for a direct write.
     pub(crate) named_base: Option<Offset>,
-    /// Where the last batch ends that the journal only refers to.
+    /// End offset of the last batch for which the journal has only a reference.
     pub(crate) referred_to: Offset,
 }
 
-/// What log cleaning has done to a log.
+/// A log's cleaning state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Cleaned {
-    /// Everything below was cleaned.
+    /// The offset below which the log has been cleaned.
     pub(crate) end: Offset,
-    /// Cleanings may have left holes below; there are none from here on. At or above
-    /// [`Cleaned::end`].
+    /// Upper bound of the offset gaps left by cleaning. At least [`Cleaned::end`].
     pub(crate) holes_end: Offset,
-    /// How often the log's files were replaced: a read that began before is to begin again.
+    /// Incremented whenever the log's files are replaced. A read that began earlier must restart.
     pub(crate) replaced: u32,
-    /// A batch was found that cannot be read; the log is left alone in this life.
+    /// The cleaner found an unreadable batch, so it skips the log until the next restart.
     pub(crate) impossible: bool,
 }
 
-/// A log.
+/// The in-memory state of a log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Log {
     pub(crate) id: PartitionId,
-    /// No other log of this life has it, also none of the same id.
+    /// Unique among all logs since startup, including recreated logs with the same id.
     pub(crate) number: u64,
     pub(crate) topic: TopicPartition,
     pub(crate) folder: LogFolder,
     pub(crate) limits: Limits,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
-    /// Ascending, never empty; the last is the one appended to.
+    /// In ascending order and never empty. The last is the active segment.
     pub(crate) segments: Vec<Segment>,
-    /// What it has outside its folder.
+    /// The log's remote files, if any.
     pub(crate) away: Option<Box<Away>>,
     pub(crate) recent: Recent,
     pub(crate) durable: Durable,
     pub(crate) cleaned: Cleaned,
-    /// Its bytes on disk are damaged: nothing of it is served.
+    /// The log is corrupt on disk and is not served.
     pub(crate) offline: bool,
 }
 
 impl Log {
-    /// An empty log without files.
+    /// Creates an empty log without files.
     pub(crate) fn new(id: PartitionId, topic: TopicPartition, segment_bytes: u32) -> Self {
         Self {
             id,
@@ -170,7 +171,7 @@ impl Log {
         }
     }
 
-    /// Adds a persisted batch at the end. Says whether a segment was rolled.
+    /// Appends a persisted batch. Returns whether a segment was rolled.
     pub(crate) fn append(&mut self, block: Block, interval: u32) -> bool {
         let size = block.size();
         let mut limits = self.limits;
@@ -183,7 +184,8 @@ impl Log {
         rolls
     }
 
-    /// Adds a persisted batch that is in its segment already. Says whether a segment was rolled.
+    /// Appends a persisted batch that was written directly to its segment. Returns whether a
+    /// segment was rolled.
     pub(crate) fn append_referred(&mut self, block: Block, at: Location, interval: u32) -> bool {
         let size = block.size();
         let new = (self.active().base != at.segment).then(|| {
@@ -194,7 +196,7 @@ impl Log {
         let is_at = self.add(block, new, interval);
         assert!(
             is_at == at && self.recent.unwritten == 0,
-            "a batch in its segment follows what its log has in files: {at:?}"
+            "a directly written batch must immediately follow the log's written data: {at:?}"
         );
         self.durable.referred_to = self.log_end;
         let segment = self.active_mut();
@@ -202,7 +204,7 @@ impl Log {
         rolls
     }
 
-    /// Adds a batch at the end, to the new segment if there is one; where it is then.
+    /// Appends a batch, rolling to `new` first if it is set. Returns the batch's location.
     fn add(&mut self, block: Block, new: Option<Segment>, interval: u32) -> Location {
         if let Some(new) = new {
             self.active_mut().index_time();
@@ -216,7 +218,8 @@ impl Log {
         Location { segment, position }
     }
 
-    /// Keeps where the newest batch begins, if no start is near ([`crate::store::log::boundaries`]).
+    /// Records the start of the latest batch as a boundary, unless another is nearby
+    /// ([`crate::store::log::boundaries`]).
     pub(crate) fn keep_boundary(&mut self, apart: u64) {
         if let Some(newest) = self.recent.batches.back() {
             let start = newest.start();
@@ -224,14 +227,14 @@ impl Log {
         }
     }
 
-    /// Whether the journal only refers to batches since the last durable checkpoint: then it does so
-    /// to all that follow.
+    /// Returns whether the log has had direct writes since the last durable checkpoint. If so, all
+    /// later batches are written directly too.
     pub(crate) const fn is_referred(&self) -> bool {
         self.durable.referred_to > self.durable.end
     }
 
-    /// Moves the log's start and returns the segments that lie wholly below it. When nothing is
-    /// left, the last one is closed, so that it can go too.
+    /// Advances the log start offset, then removes and returns the segments entirely below it. If
+    /// no records remain, the active segment is rolled so that it can be deleted too.
     pub(crate) fn move_start(&mut self, offset: Offset) -> Vec<Segment> {
         self.log_start = self.log_start.max(offset.min(self.log_end));
         let start = self.log_start;
@@ -243,17 +246,17 @@ impl Log {
             self.segments.push(new);
         }
         let mut below = self.segments.windows(2).take_while(|pair| pair[1].base <= start).count();
-        // What is not written yet stays until it is, so that writes keep their order.
+        // Keep segments with unwritten batches, so that writes stay in order.
         if let Some(unwritten) = self.first_unwritten().map(|batch| batch.segment) {
             below = below.min(self.segments.partition_point(|segment| segment.base < unwritten));
         }
-        // What the journal only refers to stays until a checkpoint has it: a
-        // start has to learn of its producers.
+        // Keep directly written batches until a checkpoint covers them. Recovery needs them to
+        // rebuild the producer state.
         if self.is_referred() {
             let known = self.segments.partition_point(|segment| segment.base <= self.durable.end);
             below = below.min(known.saturating_sub(1));
         }
-        // What a cleaning is putting in its place stays until it is there.
+        // Keep cleaned segments until they have been renamed into place.
         let aside = self.segments.iter().position(|segment| segment.cleaned);
         if aside.is_some_and(|aside| aside < below) {
             below = 0;
@@ -261,9 +264,10 @@ impl Log {
         self.segments.drain(..below).collect()
     }
 
-    /// Where the log may begin when its oldest segments go: those whose youngest record is older
-    /// than `retention_ms` at `now_ms`, and those beyond `retention_bytes` from the end. None at or
-    /// above `high_watermark` goes. `None` when nothing is to be done.
+    /// Returns the new log start offset under the retention limits, or `None` if there is nothing
+    /// to delete. The oldest segments are deleted if their largest timestamp is more than
+    /// `retention_ms` before `now_ms`, or if they are more than `retention_bytes` from the end.
+    /// Records at or above `high_watermark` are never deleted.
     pub(crate) fn retained_from(
         &mut self,
         now_ms: i64,
@@ -275,20 +279,22 @@ impl Log {
         let here = ends.chain([self.log_end]).zip(&self.segments);
         let first = self.segments[0].base;
         let elsewhere = self.elsewhere().take_while(|file| file.base.max(self.log_start) < first);
-        // The end, the bytes and the largest timestamp of each.
+        // End offset, size and largest timestamp of each remote file and segment.
         let all: Vec<(Offset, u64, i64)> = elsewhere
             .map(|file| (file.end.min(first), file.bytes, file.max_timestamp))
             .chain(here.map(|(end, segment)| (end, segment.size, segment.max_timestamp)))
             .collect();
         let mut excess = u64::try_from(retention_bytes).ok().map(|keep| {
-            // A file that reaches into the segments does not count: too much would go for it.
+            // Do not count a remote file that overlaps the local segments, or too much would be
+            // deleted.
             let before = self.elsewhere().take_while(|file| file.end <= first);
             let sizes = self.segments.iter().map(|segment| segment.size);
             sizes.chain(before.map(|file| file.bytes)).sum::<u64>().saturating_sub(keep)
         });
         let mut gone = 0_usize;
         for (at, &(end, size, max_timestamp)) in all.iter().enumerate() {
-            // A closed segment without batches has no age. It goes with a neighbour, and keeps none.
+            // An empty closed segment has no age. It is deleted with a neighbour and never blocks
+            // deletion.
             if size == 0 && at + 1 < all.len() && end <= high_watermark {
                 gone += usize::from(gone > 0);
                 continue;
@@ -303,7 +309,7 @@ impl Log {
             excess = excess.map(|excess| excess.saturating_sub(size));
             gone = at + 1;
         }
-        // Below the start already, and kept so far because the log was written there.
+        // A segment is already below the log start offset, but was kept because of pending writes.
         let left_over = self.segments.get(1).is_some_and(|next| next.base <= self.log_start);
         let Some(last) = gone.checked_sub(1) else {
             return left_over.then_some(self.log_start);
@@ -313,12 +319,12 @@ impl Log {
         (start > self.log_start || left_over).then_some(start)
     }
 
-    /// Its files that are elsewhere, ascending.
+    /// Returns the log's remote files in ascending order.
     pub(crate) fn elsewhere(&self) -> impl DoubleEndedIterator<Item = &Elsewhere> {
         self.away.iter().flat_map(|away| &away.files)
     }
 
-    /// Whether readers find an offset there, and not in a segment.
+    /// Returns whether an offset must be read from a remote file rather than a local segment.
     pub(crate) fn is_elsewhere(&self, offset: Offset) -> bool {
         self.away.as_ref().is_some_and(|away| offset < away.holes_end.max(self.segments[0].base))
     }
@@ -329,33 +335,33 @@ impl Log {
             .is_some_and(|at| self.segments[at].add_aborted(aborted))
     }
 
-    /// Index of the segment whose range holds `offset`.
+    /// Returns the index of the segment whose range contains `offset`.
     pub(crate) fn segment_of(&self, offset: Offset) -> Option<usize> {
         self.segments.partition_point(|segment| segment.base <= offset).checked_sub(1)
     }
 
-    /// Index of the segment that begins at `base`.
+    /// Returns the index of the segment that begins at `base`.
     pub(crate) fn index_of(&self, base: Offset) -> Option<usize> {
         self.segments.binary_search_by_key(&base, |segment| segment.base).ok()
     }
 
-    /// Where a segment ends, by its index.
+    /// Returns the end of the segment with this index.
     pub(crate) fn end_of(&self, at: usize) -> Option<Gap> {
         let offset = self.segments.get(at + 1).map_or(self.log_end, |next| next.base);
         Some(Gap { offset, position: self.segments.get(at)?.size })
     }
 
-    /// The first batch that is not in the files yet.
+    /// Returns the first batch that is not in the segment files yet.
     pub(crate) fn first_unwritten(&self) -> Option<&Cached> {
         self.recent.batches.get(self.recent.batches.len() - self.recent.unwritten)
     }
 
-    /// Everything below this offset is in the files.
+    /// Returns the offset below which all batches are in the segment files.
     pub(crate) fn written_end(&self) -> Offset {
         self.first_unwritten().map_or(self.log_end, |batch| batch.block.header.base_offset)
     }
 
-    /// Index in the cache of the first batch that ends after `offset`, when memory covers it.
+    /// Returns the cache index of the first batch that ends after `offset`, if the cache covers it.
     pub(crate) fn cached_from(&self, offset: Offset) -> Option<usize> {
         if self.recent.batches.front()?.block.header.base_offset > offset {
             return None;
@@ -363,7 +369,7 @@ impl Log {
         Some(self.recent.batches.partition_point(|batch| batch.block.end() <= offset))
     }
 
-    /// What a checkpoint says of this log as it is now.
+    /// Builds the checkpoint entry for the log's current state.
     pub(crate) fn image(
         &self,
         snapshot: Option<SnapshotImage>,
@@ -399,11 +405,11 @@ impl Log {
     }
 
     pub(crate) fn active(&self) -> &Segment {
-        self.segments.last().expect("a log always has a segment to append to")
+        self.segments.last().expect("a log always has an active segment")
     }
 
     fn active_mut(&mut self) -> &mut Segment {
-        self.segments.last_mut().expect("a log always has a segment to append to")
+        self.segments.last_mut().expect("a log always has an active segment")
     }
 }
 
@@ -413,7 +419,8 @@ mod tests {
     use crate::store::testing::batch_at;
     use crate::types::TopicId;
 
-    /// Segments of one batch of two records each, written, with these timestamps in ms.
+    /// Builds a log with one fully written segment per timestamp (ms), each holding one batch of
+    /// two records.
     fn log_of(timestamps_ms: &[i64]) -> Log {
         let id = PartitionId { topic_id: TopicId(1), partition: 0 };
         let mut log = Log::new(id, TopicPartition::new("t", 0), 1);
@@ -429,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_go_that_lie_wholly_below_the_start() {
+    fn segments_entirely_below_log_start_offset_are_removed() {
         for (start, gone, left) in [
             (0, &[][..], &[0, 2, 4][..]),
             (1, &[], &[0, 2, 4]),
@@ -443,12 +450,12 @@ mod tests {
             assert_eq!((bases(&below), log.log_start), (gone.to_vec(), start.min(6)));
             assert_eq!(bases(&log.segments), left);
             assert!(log.move_start(start).is_empty());
-            assert_eq!(bases(&log.segments), left, "an empty segment is not closed");
+            assert_eq!(bases(&log.segments), left, "an empty segment is not rolled");
         }
     }
 
     #[test]
-    fn what_is_not_written_yet_and_what_a_cleaning_replaces_stays() {
+    fn unwritten_and_not_yet_renamed_segments_are_not_removed() {
         let mut log = log_of(&[1, 2, 3]);
         log.recent.unwritten = 2;
         assert_eq!(bases(&log.move_start(6)), [0]);
@@ -460,21 +467,21 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_is_closed_when_that_is_wanted_and_something_is_in_it() {
+    fn roll_next_rolls_only_a_non_empty_segment() {
         let mut log = log_of(&[]);
         log.limits.segment_bytes = 1 << 20;
         log.limits.roll_next = true;
         let next = |log: &mut Log| log.append(batch_at(log.log_end, 2, b"", 1), 100);
-        assert!(!next(&mut log), "it was empty");
+        assert!(!next(&mut log), "the active segment was empty");
         assert!(next(&mut log));
         assert!(!next(&mut log), "once");
         assert_eq!(bases(&log.segments), [0, 2]);
     }
 
     #[test]
-    fn retention_names_the_end_of_the_last_segment_that_goes() {
+    fn retention_returns_end_of_last_deletable_segment() {
         let size = log_of(&[1]).segments[0].size.cast_signed();
-        // Now, how long, how many bytes, the high watermark; where the log may begin.
+        // Current time, retention time, retention size, high watermark, expected log start offset.
         for (now_ms, retention_ms, retention_bytes, high_watermark, start) in [
             (9_000, -1, -1, 6, None),
             (1_500, 500, -1, 6, None),
@@ -500,22 +507,26 @@ mod tests {
     }
 
     #[test]
-    fn retention_leaves_what_has_no_timestamp_and_takes_what_a_deletion_left_over() {
+    fn retention_skips_segments_without_timestamp_and_deletes_leftover_segments() {
         let mut log = log_of(&[-1, 2_000]);
         assert_eq!(log.retained_from(i64::MAX, 0, -1, 4), None);
-        assert_eq!(log_of(&[]).retained_from(i64::MAX, 0, 0, 0), None, "there is nothing");
+        assert_eq!(log_of(&[]).retained_from(i64::MAX, 0, 0, 0), None, "the log is empty");
         log.log_start = 2;
         assert_eq!(log.retained_from(0, -1, -1, 4), Some(2));
         log.log_start = 3;
         assert_eq!(log.retained_from(0, -1, -1, 4), Some(3));
         let mut log = log_of(&[1_000, 2_000]);
         log.log_start = 1;
-        assert_eq!(log.retained_from(i64::MAX, -1, -1, 4), None, "it has records still");
+        assert_eq!(
+            log.retained_from(i64::MAX, -1, -1, 4),
+            None,
+            "the first segment still has records"
+        );
         assert_eq!(log.retained_from(1_001, 0, -1, 4), Some(2));
     }
 
     #[test]
-    fn an_empty_segment_does_not_keep_those_behind_it_from_retention() {
+    fn empty_segment_does_not_block_retention_of_later_segments() {
         for (empty, base) in [(0, 0), (1, 2)] {
             let mut log = log_of(&[10, 20, 30, 1_000]);
             log.segments[empty] = Segment::new(base);

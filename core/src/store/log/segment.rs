@@ -1,5 +1,5 @@
-//! One segment's place in the log and its sparse indexes, in Apache Kafka's formats
-//! (`OffsetIndex`, `TimeIndex`, `TransactionIndex`; `docs/protocol.md` §8.2).
+//! A segment's metadata and its sparse indexes, in Apache Kafka's formats (`OffsetIndex`,
+//! `TimeIndex`, `TransactionIndex`; `docs/protocol.md` §8.2).
 //!
 //! ```text
 //! .index      relative offset i32 (of the batch's last record), position i32
@@ -18,27 +18,28 @@ use crate::store::files::index::{OffsetIndex, TimeIndex, TxnIndex};
 use crate::store::log::boundaries::Boundaries;
 use crate::types::Offset;
 
-/// A segment.
+/// The in-memory state of a segment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Segment {
-    /// Offset in its files' names; no record below it.
+    /// The base offset, which is in the file names. No record has a lower offset.
     pub(crate) base: Offset,
     /// Bytes of persisted batches.
     pub(crate) size: u64,
-    /// Bytes of them that were written to the file.
+    /// Bytes written to the file.
     pub(crate) written: u64,
-    /// Bytes of those that a sync covered.
+    /// Bytes that have been synced.
     pub(crate) durable: u64,
     /// Largest record timestamp in ms, -1 when there is none.
     pub(crate) max_timestamp: i64,
-    /// Last offset of the first batch that has it.
+    /// Last offset of the first batch with `max_timestamp`.
     pub(crate) max_timestamp_offset: Offset,
-    /// Largest timestamp of the first batch in ms, -1 when there is none: what its age counts from.
+    /// Largest timestamp of the first batch in ms, -1 when there is none. Time-based rolling counts
+    /// from it.
     pub(crate) first_timestamp: i64,
-    /// Written by a cleaning whose files may not be in their places yet, as far as a checkpoint
-    /// knows.
+    /// The segment was written by the cleaner, and a checkpoint must assume that its files may not
+    /// be renamed yet.
     pub(crate) cleaned: bool,
-    /// Readers find it under the cleaning's name.
+    /// Reads must use the `.cleaned` file name.
     pub(crate) aside: bool,
     pub(crate) index: OffsetIndex,
     pub(crate) time: TimeIndex,
@@ -46,18 +47,18 @@ pub(crate) struct Segment {
     pub(crate) boundaries: Boundaries,
 }
 
-/// When a segment is closed.
+/// The conditions for rolling a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Limits {
     pub(crate) segment_bytes: u32,
-    /// How far a segment's batches may lie apart in time. Not on disk: the node says it.
+    /// Maximum time span of a segment's batches. Not persisted; the node sets it.
     pub(crate) segment_ms: i64,
-    /// The next batch begins a segment, because nothing of the active one is to be kept.
+    /// Roll at the next batch, so that the active segment can be deleted.
     pub(crate) roll_next: bool,
 }
 
 impl Limits {
-    /// The segment that a batch begins; `None` when it goes into the active one.
+    /// Returns a new segment if the batch must roll, or `None` if it goes into the active segment.
     pub(crate) fn roll(
         &mut self,
         active: &Segment,
@@ -78,7 +79,7 @@ impl Limits {
 }
 
 impl Segment {
-    /// An empty segment.
+    /// Creates an empty segment.
     pub(crate) fn new(base: Offset) -> Self {
         Self {
             base,
@@ -97,13 +98,13 @@ impl Segment {
         }
     }
 
-    /// The segment behind this one when the log's start moved to its end: with nothing left to keep
-    /// this one is closed, so that it can go too.
+    /// Returns a new active segment if the log start offset has reached the log end offset, so that
+    /// this segment can be deleted too.
     pub(crate) fn closed_at(&self, log_start: Offset, log_end: Offset) -> Option<Self> {
         (log_start == log_end && self.size > 0).then(|| Self::new(log_start))
     }
 
-    /// Where its log file is.
+    /// Returns the current path of the `.log` file.
     pub(crate) fn log_path(&self, folder: &str) -> FilePath {
         if self.aside {
             Kind::Log.cleaned_path(folder, self.base)
@@ -112,15 +113,15 @@ impl Segment {
         }
     }
 
-    /// Whether a batch has to go to a new segment because this one is too old: by what their
-    /// timestamps say, as in Apache Kafka (`LogSegment.shouldRoll`).
+    /// Returns whether a batch must roll because this segment is too old. Compares record
+    /// timestamps, as Apache Kafka does (`LogSegment.shouldRoll`).
     fn is_too_old_for(&self, max_timestamp: i64, segment_ms: i64) -> bool {
         self.size > 0
             && self.first_timestamp >= 0
             && max_timestamp.saturating_sub(self.first_timestamp) > segment_ms
     }
 
-    /// Whether a batch has to go to a new segment.
+    /// Returns whether a batch must roll because of its size or its relative offset.
     fn is_full_for(&self, last_offset: Offset, size: u64, segment_bytes: u32) -> bool {
         let too_big = self.size.saturating_add(size) > u64::from(segment_bytes);
         let too_far = last_offset.saturating_sub(self.base) > i64::from(i32::MAX);
@@ -138,7 +139,7 @@ impl Segment {
             self.max_timestamp = header.max_timestamp;
             self.max_timestamp_offset = last_offset;
         }
-        // As LogSegment.append: bytes count from the start of the batch indexed last.
+        // As in `LogSegment.append`, count bytes from the start of the last indexed batch.
         let since = position - self.last_indexed_position();
         if since > u64::from(interval) {
             let mut entry = [0; 8];
@@ -166,8 +167,8 @@ impl Segment {
         }
     }
 
-    /// Adds an aborted transaction whose marker is in this segment; one that is there is skipped.
-    /// Says whether it was added.
+    /// Adds an aborted transaction whose marker is in this segment, skipping duplicates. Returns
+    /// whether it was added.
     pub(crate) fn add_aborted(&mut self, aborted: &AbortedTxn) -> bool {
         if self.aborted().last().is_some_and(|last| last.last_offset >= aborted.last_offset) {
             return false;
@@ -182,7 +183,7 @@ impl Segment {
         true
     }
 
-    /// The aborted transactions whose markers are in this segment.
+    /// Returns the aborted transactions whose markers are in this segment.
     pub(crate) fn aborted(&self) -> impl Iterator<Item = AbortedTxn> {
         self.txn.entries().map(|entry| {
             let mut entry = &entry[2..];
@@ -195,7 +196,7 @@ impl Segment {
         })
     }
 
-    /// Position of a batch at or before the one that holds `offset`.
+    /// Returns the position of a batch at or before the one that contains `offset`.
     pub(crate) fn position_for(&self, offset: Offset) -> u64 {
         let target = offset.saturating_sub(self.base);
         let before = self
@@ -204,8 +205,8 @@ impl Segment {
         before.map_or(0, position_in)
     }
 
-    /// An offset from which every record with `timestamp` or a later one is found; `None` when
-    /// this segment has none.
+    /// Returns an offset at or before the first record with a timestamp of at least `timestamp`, or
+    /// `None` if the segment has no such record.
     pub(crate) fn offset_for_timestamp(&self, timestamp: i64) -> Option<Offset> {
         if self.max_timestamp < timestamp {
             return None;
@@ -214,7 +215,7 @@ impl Segment {
         Some(found.map_or(self.base, |entry| self.time_entry(entry).1))
     }
 
-    /// Largest timestamp so far, and the offset of the record that has it.
+    /// Decodes a time index entry into timestamp and absolute offset.
     fn time_entry(&self, entry: &[u8; 12]) -> (i64, Offset) {
         let mut entry = &entry[..];
         let timestamp = entry.get_i64();
@@ -230,7 +231,7 @@ impl Segment {
     }
 }
 
-/// The position in an entry of `.index`.
+/// Returns the position field of an `.index` entry.
 fn position_in([_, _, _, _, a, b, c, d]: &[u8; 8]) -> u64 {
     u64::from(u32::from_be_bytes([*a, *b, *c, *d]))
 }
@@ -242,7 +243,8 @@ mod tests {
     use super::*;
     use crate::store::testing::batch_at;
 
-    /// Ten batches of two records, 100 bytes each to the index, timestamps 1000, 1010, …
+    /// Builds a segment of ten two-record batches, each indexed as 100 bytes, with timestamps 1000,
+    /// 1010, …
     fn segment() -> Segment {
         let mut segment = Segment::new(50);
         for i in 0..10 {
@@ -253,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn index_bytes_are_kafkas() {
+    fn index_files_match_kafka_format() {
         let mut segment = segment();
         // Indexed: positions 300, 600, 900, by the last offset of the batch there.
         let index = [0, 0, 0, 7, 0, 0, 1, 44, 0, 0, 0, 13, 0, 0, 2, 88, 0, 0, 0, 19, 0, 0, 3, 132];
@@ -270,7 +272,7 @@ mod tests {
             last_stable_offset: 61,
         };
         assert!(segment.add_aborted(&aborted));
-        assert!(!segment.add_aborted(&aborted), "twice is once");
+        assert!(!segment.add_aborted(&aborted), "a duplicate is skipped");
         let golden: Vec<u8> = [
             &[0, 0][..],
             &1_i64.to_be_bytes(),
@@ -284,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_lie_at_or_before_the_offset() {
+    fn offset_lookup_returns_position_at_or_before_offset() {
         let segment = segment();
         for (offset, position) in [(50, 0), (56, 0), (57, 300), (62, 300), (63, 600), (69, 900)] {
             assert_eq!(segment.position_for(offset), position, "{offset}");
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timestamp_leads_to_an_offset_before_its_first_record() {
+    fn timestamp_lookup_returns_offset_at_or_before_first_match() {
         let segment = segment();
         for (timestamp, offset) in [
             (0, Some(50)),

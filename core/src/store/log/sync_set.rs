@@ -1,4 +1,4 @@
-//! The files and folders that one sync is to make durable.
+//! Collects the files and directories for one sync operation.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use super::Log;
 use crate::io::{FileOp, FilePath};
 use crate::store::files::{self, Kind};
 
-/// What a sync has to cover.
+/// The files and directories to sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct SyncSet {
     pub(crate) files: Vec<FilePath>,
@@ -15,7 +15,7 @@ pub(crate) struct SyncSet {
 }
 
 impl SyncSet {
-    /// Adds the segments of a log that hold what no checkpoint has.
+    /// Adds a log's segments that have data not covered by a checkpoint.
     fn add_segments(&mut self, log: &Log) {
         let folder = log.folder.name.as_str();
         let grown = log.segments.iter().filter(|segment| segment.size > segment.durable);
@@ -23,18 +23,18 @@ impl SyncSet {
         self.folders.push(FilePath::from(folder));
     }
 
-    /// Adds what turns need that are persisted and not durable (`durability=os`): the journal, and
-    /// what it refers to, also in logs that no checkpoint has described since.
+    /// Adds the files needed by turns that are persisted but not durable (`durability=os`): the
+    /// journal and the segments that it references, including those of logs not captured since.
     pub(crate) fn add_turns<'a>(&mut self, logs: impl Iterator<Item = &'a Log>) {
         self.files.extend(files::JOURNAL.map(FilePath::from));
         logs.filter(|log| log.is_referred()).for_each(|log| self.add_segments(log));
-        // A checkpoint has some of them already, and a second sync of a file that grows writes more.
+        // Remove duplicates: a second sync of a growing file would write more data.
         let (mut files, mut folders) = (BTreeSet::new(), BTreeSet::new());
         self.files.retain(|file| files.insert(file.clone()));
         self.folders.retain(|folder| folders.insert(folder.clone()));
     }
 
-    /// The sync.
+    /// Converts the set into a sync operation.
     pub(crate) fn into_op(self) -> FileOp {
         let Self { files, folders } = self;
         FileOp::SyncAll { files, folders }

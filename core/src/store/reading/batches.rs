@@ -1,4 +1,4 @@
-//! What a reader asks for, and what it gets.
+//! The request and result types of a read.
 
 use alloc::vec::Vec;
 
@@ -7,45 +7,47 @@ use bytes::Bytes;
 use crate::store::log::Cached;
 use crate::types::Offset;
 
-/// What a reader asks for: whole batches of a log, from the one that holds `offset` (or the next
-/// one after it) on. The first may begin before `offset`.
+/// A request for whole batches of a log, starting with the batch that contains `offset` or else the
+/// next one. The first batch may begin before `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Wanted {
-    /// Where to begin.
+    /// The first offset to read.
     pub offset: Offset,
-    /// No batch reaches it.
+    /// Exclusive upper bound on the offsets of the returned batches.
     pub bound: Offset,
-    /// How many bytes at most.
+    /// Maximum number of bytes to return.
     pub max_bytes: u32,
-    /// The first batch comes whatever its size.
+    /// Return the first batch even if it exceeds `max_bytes`.
     pub at_least_one: bool,
-    /// Whether the first of them may stay in their file, unread, where that is worth it.
+    /// Allow the leading batches to be returned as a file region (zero-copy), if it is large
+    /// enough.
     pub may_be_unread: bool,
 }
 
 impl Wanted {
-    /// For a reader that looks into all there is below a bound, so many bytes at a time.
+    /// Creates a request for a caller that decodes everything below `bound`, `max_bytes` at a time.
     #[must_use]
     pub const fn all(offset: Offset, bound: Offset, max_bytes: u32) -> Self {
         Self { offset, bound, max_bytes, at_least_one: true, may_be_unread: false }
     }
 }
 
-/// What a read brings.
+/// The result of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batches {
-    /// Where the first of them lie that were not read.
+    /// The location of the leading batches, if they were left in their file for zero-copy transfer.
     pub unread: Option<Place>,
-    /// Buffers which, one after the other, are whole batches: those that follow.
+    /// The remaining batches. The concatenated buffers form whole batches.
     pub parts: Vec<Bytes>,
-    /// The offset after the last of them all; 0 when there are none.
+    /// The offset after the last batch, or 0 if there are none.
     pub end: Offset,
 }
 
-/// Where in a log bytes lie: in one segment, without a gap.
+/// A contiguous byte range in one segment of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Place {
-    /// [`Log::number`](crate::store::log::Log::number): another log of the same id may have as much in a segment of the same base.
+    /// [`Log::number`](crate::store::log::Log::number), because a recreated log with the same id
+    /// may have the same range in a segment with the same base offset.
     pub(super) log: u64,
     pub(super) segment: Offset,
     pub(super) position: u64,
@@ -53,7 +55,7 @@ pub struct Place {
 }
 
 impl Batches {
-    /// Bytes of them all.
+    /// Returns the total size of the batches.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let unread = self.unread.map_or(0, |place| place.length);

@@ -1,4 +1,4 @@
-//! Reading what a log has [elsewhere](crate::store::log::elsewhere).
+//! Reads from a log's [remote files](crate::store::log::elsewhere).
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crate::store::{Purpose, Store};
 use crate::types::PartitionId;
 
 impl Store {
-    /// Begins a read.
+    /// Begins a read from a remote file.
     pub(super) fn read_elsewhere(
         &mut self,
         read_id: ReadId,
@@ -24,7 +24,7 @@ impl Store {
         let away = log.and_then(|log| log.away.as_deref());
         let file = away.and_then(|away| away.file_of(wanted.offset));
         let (Some(log), Some(away), Some(file)) = (log, away, file) else {
-            // A log that came from Apache Kafka may have ended in a hole.
+            // A log imported from Apache Kafka may end in an offset gap.
             let offset = away.map_or(wanted.bound, |away| away.end);
             return self.read_as(read_id, id, Wanted { offset, ..wanted });
         };
@@ -44,13 +44,13 @@ impl Store {
     }
 
     fn emit_elsewhere(&mut self, read_id: ReadId, read: PendingRead) {
-        let path = read.elsewhere.clone().expect("it is of a file that is elsewhere");
+        let path = read.elsewhere.clone().expect("a remote read has a path");
         let length = u32::try_from(read.length).unwrap_or(u32::MAX);
         self.emit(Purpose::Read(read_id), FileOp::Read { path, position: read.position, length });
         self.reads.pending.insert(read_id, read);
     }
 
-    /// Checks what was read, and ends the read or goes on with it.
+    /// Verifies the bytes that were read, then completes the read or continues it.
     pub(super) fn take_in_elsewhere(
         &mut self,
         read_id: ReadId,

@@ -1,11 +1,12 @@
-//! Batches that stay in their file: an answer says where they lie, and nobody reads them.
+//! Zero-copy reads: the result names a file region, and the store does not read the bytes.
 //!
 //! Rules:
-//! * They are whole batches that this life wrote or checked ([`crate::store::log::boundaries`]), and all in the file.
-//! * Of segments that a cleaning went over nothing stays unread: it put other files in their places, with
-//!   holes between the batches.
-//! * An answer may wait for others. When it leaves, [`Store::file_run`] says whether the file still
-//!   is the one that was meant.
+//! * The region consists of whole batches that are in the file and were written or verified since
+//!   startup ([`crate::store::log::boundaries`]).
+//! * Cleaned segments are never read zero-copy, because cleaning replaces their files and leaves
+//!   offset gaps.
+//! * A response may be delayed. When it is sent, [`Store::file_run`] checks that the file is still
+//!   the same.
 
 use super::Store;
 use super::batches::{Batches, Place, Wanted};
@@ -18,7 +19,7 @@ use crate::store::log::boundaries::Gap;
 use crate::types::PartitionId;
 
 impl Log {
-    /// What a reader wants, if the first of it can stay in its file.
+    /// Returns the result of a read if its leading batches can be served zero-copy.
     pub(crate) fn unread(&self, wanted: Wanted, bytes_min: u64) -> Option<Batches> {
         if !wanted.may_be_unread {
             return None;
@@ -48,13 +49,13 @@ impl Log {
         self.stay(at, first, last, bytes_min).map(|found| self.read_on(at, last, wanted, found))
     }
 
-    /// Whether a segment is a file that no cleaning went over.
+    /// Returns whether the segment has never been cleaned.
     fn is_gapless(&self, at: usize) -> bool {
         self.segments[at].base >= self.cleaned.holes_end
     }
 
-    /// The last place that fits of those that are known without a start: a segment's end, and the
-    /// ends of batches in memory.
+    /// Returns the last boundary that fits among those known without a recorded boundary: the end
+    /// of the segment and the ends of cached batches.
     fn last_end(&self, at: usize, fits: impl Fn(Gap) -> bool) -> Option<Gap> {
         let end = self.end_of(at).filter(|end| fits(*end));
         end.or_else(|| {
@@ -67,7 +68,8 @@ impl Log {
         })
     }
 
-    /// An answer that leaves in the file what lies between two places, if that is worth it.
+    /// Returns a zero-copy result for the range between two boundaries, if it has at least
+    /// `bytes_min` bytes.
     fn stay(&self, at: usize, first: Gap, last: Gap, bytes_min: u64) -> Option<Batches> {
         let length = last.position.saturating_sub(first.position);
         if length < bytes_min.max(1) {
@@ -79,8 +81,9 @@ impl Log {
         Some(Batches { unread: Some(place), end: last.offset, ..Batches::default() })
     }
 
-    /// What becomes of batches that were read and checked. They stay in the file, too, if they may;
-    /// then up to a start that is known, so that the next answer can begin there unread.
+    /// Builds the result for batches that were read and verified. They are also returned as a file
+    /// region if that is allowed. The region then ends at a recorded boundary, so that the next
+    /// read can be zero-copy from its start.
     pub(crate) fn checked(
         &self,
         at: usize,
@@ -114,8 +117,8 @@ impl Log {
 }
 
 impl Store {
-    /// The file in which batches lie that a read left there. `None` when it is gone, or not theirs
-    /// any more: they are to be read again.
+    /// Resolves the range of a zero-copy read to a file region. Returns `None` if the file was
+    /// deleted or replaced, in which case the read must be repeated.
     #[must_use]
     pub fn file_run(&self, id: PartitionId, place: Place) -> Option<FileRun> {
         let Place { log: number, segment, position, length } = place;

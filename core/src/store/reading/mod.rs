@@ -1,10 +1,10 @@
-//! Reading batches: from memory where they are, else from segment files, checked.
+//! The read path: serves batches from the cache if possible, and otherwise from segment files.
 //!
-//! An answer holds whole batches of one segment, as Apache Kafka's. What comes from a file was
-//! verified against its CRC, so rot is an error and never an answer.
+//! As in Apache Kafka, a read returns whole batches from a single segment. Batches read from a file
+//! are verified against their CRC, so corruption results in an error and is never served.
 //!
-//! A reader that only passes the bytes on gets the place where they lie instead, as far as they are
-//! in the file and were checked ([`crate::store::reading::in_file`]).
+//! A caller that only forwards the bytes can get a file region instead, for batches that are in the
+//! file and have been verified ([`crate::store::reading::in_file`]).
 
 pub(crate) mod batches;
 mod elsewhere;
@@ -27,18 +27,18 @@ use crate::store::log::boundaries::{Gap, Walk};
 use crate::store::log::{Cached, Log};
 use crate::types::{Offset, PartitionId};
 
-/// Bytes of one file read at most, unless a single batch is larger.
+/// Maximum size of one file read, unless a single batch is larger.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
-/// The reads that wait for files.
+/// The reads that are waiting for file I/O.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reads {
     pub(crate) pending: BTreeMap<ReadId, PendingRead>,
-    /// The number of the last one.
+    /// The last read id assigned.
     last: u64,
 }
 
-/// A read that waits for a file.
+/// A read that is waiting for file I/O.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PendingRead {
     id: PartitionId,
@@ -46,23 +46,23 @@ pub(crate) struct PendingRead {
     segment: Offset,
     position: u64,
     length: u64,
-    /// Bytes the file had for sure when the read was emitted.
+    /// Number of bytes known to be in the file when the read was emitted.
     end: u64,
     /// [`Cleaned::replaced`](crate::store::log::Cleaned::replaced) when the read was emitted.
     replaced: u32,
-    /// The file, if it is not one of the log's folder.
+    /// The path of the file, if it is remote.
     elsewhere: Option<FilePath>,
 }
 
 impl PendingRead {
-    /// Whether it reads this log.
+    /// Returns whether this is a read of the given log.
     pub(crate) fn is_of(&self, id: PartitionId) -> bool {
         self.id == id
     }
 }
 
 impl Store {
-    /// Reads batches of a log. Never crosses a segment.
+    /// Reads batches of a log. A read never crosses a segment boundary.
     pub fn read(&mut self, id: PartitionId, wanted: Wanted) -> ReadOutcome {
         self.reads.last += 1;
         self.read_as(ReadId(self.reads.last), id, wanted)
@@ -99,7 +99,7 @@ impl Store {
         let Some((segment, position)) = place(log, offset) else {
             return ReadOutcome::Ready(Batches::default());
         };
-        // What may lie between an index entry and the batch that is wanted.
+        // The maximum distance between an in-memory index entry and the requested batch.
         let interval = u64::from(self.config.index_interval_bytes) * index::SPARSE as u64;
         let length = u64::from(max_bytes).saturating_add(interval).min(READ_BYTES_MAX);
         mark!(ReadFromFile);
@@ -117,8 +117,9 @@ impl Store {
         ReadOutcome::Pending(read_id)
     }
 
-    /// Bytes that a [`Store::read`] with `at_least_one` would bring at most, without looking at
-    /// each batch; `None` when that takes more than one segment in memory.
+    /// Returns an upper bound on the bytes that [`Store::read`] with `at_least_one` would return,
+    /// without visiting each batch. Returns `None` unless the range is cached and within one
+    /// segment.
     #[must_use]
     pub fn peek(
         &self,
@@ -136,8 +137,8 @@ impl Store {
         (first.segment == last.segment).then(|| usize::try_from(bytes).unwrap_or(usize::MAX))
     }
 
-    /// An offset at or before the first record with `timestamp` (ms) or a later one, to read from;
-    /// `None` when no record is that late.
+    /// Returns an offset at or before the first record with a timestamp (ms) of at least
+    /// `timestamp`, or `None` if there is no such record.
     #[must_use]
     pub fn offset_for_timestamp(&self, id: PartitionId, timestamp: i64) -> Option<Offset> {
         let log = self.logs.by_id.get(&id)?;
@@ -149,13 +150,13 @@ impl Store {
         Some(found.max(log.log_start))
     }
 
-    /// The largest timestamp of a log (ms) and the last offset of the first batch that has it.
+    /// Returns the log's largest timestamp (ms) and the last offset of the first batch that has it.
     #[must_use]
     pub fn max_timestamp(&self, id: PartitionId) -> Option<(i64, Offset)> {
         let log = self.logs.by_id.get(&id)?;
         let elsewhere = log.elsewhere().map(|file| (file.max_timestamp, file.max_timestamp_offset));
         let here = log.segments.iter().map(|s| (s.max_timestamp, s.max_timestamp_offset));
-        // Such a file may hold much that went with the segments.
+        // A remote file may still contain records below the log start offset.
         let elsewhere = elsewhere.filter(|(_, offset)| *offset >= log.log_start);
         let here = here.filter(|(_, offset)| *offset >= 0 && !log.is_elsewhere(*offset));
         elsewhere.chain(here).rev().max_by_key(|(timestamp, _)| *timestamp)
@@ -184,14 +185,14 @@ impl Store {
         self.out.events.push_back(StoreEvent::ReadDone { id, result });
     }
 
-    /// Bytes of a segment have come.
+    /// Handles the result of a file read.
     pub(crate) fn read_done(&mut self, read_id: ReadId, result: FileResult) {
         let Some(mut read) = self.reads.pending.remove(&read_id) else { return };
         if let Some(log) = self.logs.by_id.get(&read.id)
             && log.cleaned.replaced != read.replaced
             && let Some((segment, position)) = place(log, read.wanted.offset)
         {
-            // The file is another one by now; what was read is of neither use nor harm.
+            // The file was replaced during the read, so discard the result and restart.
             mark!(ReadBegunAgain);
             if log.away.is_some() {
                 return match self.read_as(read_id, read.id, read.wanted) {
@@ -218,13 +219,13 @@ impl Store {
         self.take_in(read_id, read, bytes);
     }
 
-    /// Checks what was read, and ends the read or goes on with it.
+    /// Verifies the bytes that were read, then completes the read or continues it.
     fn take_in(&mut self, read_id: ReadId, mut read: PendingRead, bytes: Bytes) {
         let Some(log) = self.logs.by_id.get_mut(&read.id) else {
             return self.end_read(read_id, Err(StorageError::UnknownLog));
         };
         let Some(at) = log.index_of(read.segment) else {
-            // Gone below the log's start meanwhile; the reader will see that.
+            // The segment was deleted meanwhile. The caller will see the new log start offset.
             return self.end_read(read_id, Ok(Batches::default()));
         };
         let available = read.end.saturating_sub(read.position);
@@ -258,8 +259,8 @@ impl Store {
                 if left == 0 && log.segments[at].written <= read.end {
                     let next = log.segments.iter().find(|s| s.base > read.segment && s.written > 0);
                     let Some(next) = next else {
-                        // The files have nothing more, and what was cleaned away leaves a gap before
-                        // what is only in memory.
+                        // The files have no more data, and cleaning left a gap before the unwritten
+                        // batches. Continue from the cache.
                         let offset = read.wanted.offset.max(log.written_end());
                         let from = log.cached_from(offset);
                         let found =
@@ -279,14 +280,14 @@ impl Store {
     }
 }
 
-/// Where in which file to begin.
+/// Returns the segment and position at which a read of `offset` begins.
 fn place(log: &Log, offset: Offset) -> Option<(Offset, u64)> {
     let at = log.segment_of(offset).unwrap_or(0);
     let segment = log.segments.get(at)?;
     Some((segment.base, segment.position_for(offset)))
 }
 
-/// What follows in the same segment and is not in its file yet belongs to the same answer.
+/// Extends a result with the cached batches that directly follow it in the same segment.
 pub(crate) fn read_on_in_memory(
     log: &Log,
     segment: Offset,
@@ -315,7 +316,7 @@ fn from_memory(cached: &VecDeque<Cached>, from: usize, wanted: Wanted) -> Batche
     found
 }
 
-/// Whole batches of one segment, from one in memory on.
+/// Returns whole cached batches of one segment, starting at index `from`.
 fn in_memory(
     cached: &VecDeque<Cached>,
     from: usize,
@@ -326,21 +327,21 @@ fn in_memory(
     cached.range(from..).take_while(move |batch| {
         let next = total.saturating_add(batch.block.size());
         let too_much = next > u64::from(wanted.max_bytes) && !(total == 0 && wanted.at_least_one);
-        let elsewhere = segment.is_some_and(|segment| segment != batch.segment);
+        let other_segment = segment.is_some_and(|segment| segment != batch.segment);
         segment = Some(batch.segment);
         total = next;
-        batch.block.end() <= wanted.bound && !too_much && !elsewhere
+        batch.block.end() <= wanted.bound && !too_much && !other_segment
     })
 }
 
 enum Cut {
-    /// The batches asked for, where in the segment they begin, and where they end.
+    /// The requested batches, with their start position and end in the segment.
     Found {
         from: u64,
         bytes: Bytes,
         end: Gap,
     },
-    /// Nothing yet: go on after `skipped` bytes, with at least `size` bytes.
+    /// No requested batch yet. Continue after `skipped` bytes, reading at least `size` bytes.
     Further {
         skipped: u64,
         size: u64,
@@ -348,7 +349,7 @@ enum Cut {
     Damaged,
 }
 
-/// Cuts what was read at the boundaries of batches.
+/// Extracts the requested batches from the bytes that were read, verifying each.
 fn cut(mut bytes: Bytes, read: &PendingRead, mut order: Order, walk: &mut Walk<'_>) -> Cut {
     let PendingRead { wanted, position, .. } = *read;
     let whole = bytes.clone();

@@ -1,6 +1,6 @@
-//! A log that only its files speak of: both checkpoint files were lost, or the folder was put there
-//! by somebody else. What they hold is cut where it stops making sense, if the journal goes on from
-//! there or nothing follows; then it is described as a checkpoint would.
+//! Recovers a log that is known only from its files, because both checkpoint files were lost or the
+//! directory was copied in. The log is truncated at the first invalid batch if the journal
+//! continues from there or nothing follows. A checkpoint entry is then built for it.
 
 use alloc::format;
 use alloc::string::String;
@@ -17,7 +17,7 @@ use crate::store::log::segment::Segment;
 use crate::types::Offset;
 
 impl StartLog {
-    /// Takes in what the folder says.
+    /// Initializes the log from the scan of its directory.
     pub(super) fn take_found(&mut self, found: Found) {
         let Found { segments, begin, leader_epochs, cleaned_to, log_start } = found;
         self.log.durable.leader_epochs = leader_epochs;
@@ -33,17 +33,17 @@ impl StartLog {
         self.log.log_end = self.log.segments.first().map_or(0, |segment| segment.base);
     }
 
-    /// Whether the log may end in front of a bad batch: where the journal goes on, or in its last
-    /// segment. Anything else is damage.
+    /// Returns whether the log may be truncated at an invalid batch: the journal must continue from
+    /// there, or the batch must be in the last segment. Anything else is corruption.
     pub(super) fn may_cut(&self, at: usize, position: u64) -> bool {
         let base = self.log.segments[at].base;
         let end = end_of(&self.tail).unwrap_or(base);
-        // Segments that were not synced are lost in any order, and what was written behind them is
-        // there. The journal has all of it, but for what lies below the log's start.
+        // Unsynced segments can be lost in any order, so later ones may exist. The journal has all
+        // of that data, except for records below the log start offset.
         let needed = end.max(self.log.durable.log_start).max(self.start_offset());
         let continued = self.journal_begins().is_some_and(|offset| offset <= needed);
         let is_last = at + 1 == self.log.segments.len() && (position > 0 || base == end);
-        // What the journal only refers to is nowhere else.
+        // Directly written batches exist only in the segments.
         let may = !self.unsure && self.referred_end() <= needed && (continued || is_last);
         if may && !is_last {
             mark!(RecoveryHoleRefilled);
@@ -51,12 +51,13 @@ impl StartLog {
         may
     }
 
-    /// Where the last batch ends that the journal only refers to; 0 without one.
+    /// Returns the end offset of the last batch that the journal only references, or 0 if there is
+    /// none.
     pub(super) fn referred_end(&self) -> Offset {
         self.plan.references.blocks.last().map_or(0, |block| block.at.end)
     }
 
-    /// Shortens a log to what was read of it.
+    /// Truncates the log at `position` in segment `at`.
     pub(super) fn cut(
         &mut self,
         script: &mut Script,
@@ -67,7 +68,7 @@ impl StartLog {
         let kept = at + usize::from(keeps);
         let (folder, segments) = (self.folder.as_str(), &self.log.segments);
         script.run(|script| {
-            // From the end, so that a crash leaves no hole that was not there.
+            // Delete from the end, so that a crash does not create a new gap.
             for segment in segments[kept..].iter().rev() {
                 for kind in SEGMENT_KINDS {
                     script.ask(FileOp::Remove { path: kind.path(folder, segment.base) })?;
@@ -89,7 +90,7 @@ impl StartLog {
         Ok(())
     }
 
-    /// Makes an image of what was read, as a checkpoint would have it.
+    /// Builds a checkpoint entry from what was scanned.
     pub(super) fn describe_found(&mut self) {
         self.log.log_end = end_of(&self.tail).unwrap_or(self.log.log_end);
         self.log.durable.leader_epochs = self.epochs_of_batches(&self.log.durable.leader_epochs);
@@ -97,14 +98,14 @@ impl StartLog {
         if let Some(end) = self.end_by_journal(self.log.log_end, start) {
             self.log.log_end = end;
             self.log.segments = alloc::vec![Segment::new(end)];
-            // What was read of older files says nothing of producers: the ends of their
-            // transactions may be gone.
+            // The older batches cannot be used for producer state, because their transaction
+            // markers may be missing.
             self.tail.clear();
         }
         let log_end = self.log.log_end;
         self.log.log_start = start.max(self.log.log_start).min(log_end);
         if start > self.log.log_start {
-            // It moves there when the journal's batches are in.
+            // Advance the log start offset after the journal's batches have been appended.
             self.plan.entries.push(Entry::LogStart { id: self.plan.id, offset: start });
         }
         if self.referred_end() > log_end {
@@ -112,24 +113,29 @@ impl StartLog {
         }
         let end = log_end.max(self.journal_ends(log_end));
         if let Some(taken) = self.log.durable.snapshots.last().filter(|taken| **taken > end) {
-            let reason = || format!("ends at {end}, and there is a snapshot of {taken}");
+            let reason = || {
+                format!(
+                    "the log ends at offset {end}, but has a producer snapshot at offset {taken}"
+                )
+            };
             self.damage.get_or_insert_with(reason);
         }
         self.plan.image = self.log.image(None, self.log.durable.leader_epochs.clone());
     }
 
-    /// Where the log ends that the journal goes on with at `offset`.
+    /// Returns the log end offset after the journal's batches are appended to a log that ends at
+    /// `offset`.
     fn journal_ends(&self, offset: Offset) -> Offset {
         self.journal
             .filter(|(begin, _)| *begin <= offset)
             .map_or(offset, |(_, end)| end.max(offset))
     }
 
-    /// Where the segments end instead, when what is left of them leaves a hole before the log's
-    /// start or before the journal's batches.
+    /// Returns the offset at which the log must restart, if the remaining segments leave a gap
+    /// before the log start offset or before the journal's batches.
     fn end_by_journal(&self, log_end: Offset, start: Offset) -> Option<Offset> {
         let begins = self.journal_begins();
-        // Only the file with the log's start said where it ends.
+        // The end offset came only from the log start offset file.
         let before = |from: &Offset| *from < log_end && self.journal_ends(*from) >= log_end;
         if self.tail.is_empty() && begins.as_ref().is_some_and(before) {
             return begins;
@@ -137,13 +143,13 @@ impl StartLog {
         if start <= log_end || begins.is_some_and(|from| from <= log_end) {
             return None;
         }
-        // What is left is older than the start, and what was behind it went before it, or is in
-        // the journal: maybe a batch that the start lies in.
+        // The remaining segments are below the log start offset. Later data was either deleted or
+        // is in the journal, possibly including a batch that contains the log start offset.
         let holds = |from: &Offset| *from <= start && self.journal_ends(*from) > start;
         Some(begins.filter(holds).unwrap_or(start))
     }
 
-    /// The leader epochs as the batches have them, the journal's too.
+    /// Returns the leader epochs according to the batches, including those in the journal.
     fn epochs_of_batches(&self, file: &[(i32, Offset)]) -> alloc::vec::Vec<(i32, Offset)> {
         let appended = self.plan.entries.iter().filter_map(|entry| match entry {
             Entry::Append { block, .. } => Some(&block.header),

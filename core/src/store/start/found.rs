@@ -1,5 +1,5 @@
-//! A log's files, read for what they say without a checkpoint: it was lost, or the folder was put
-//! there by somebody else.
+//! Scans a log directory that no checkpoint describes, because the checkpoint was lost or the
+//! directory was copied in.
 
 use alloc::vec::Vec;
 
@@ -12,26 +12,27 @@ use crate::store::log::block::Block;
 use crate::store::start::script::{Script, Stop};
 use crate::types::Offset;
 
-/// Bytes of a small text file that are read at most.
+/// Maximum size of a small text file that is read.
 const SMALL_FILE_BYTES_MAX: u32 = 256 << 20;
 
-/// What the folder of a log says that no checkpoint knows.
+/// The contents of a log directory that no checkpoint describes.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
-    /// Base offsets and lengths, ascending.
+    /// Base offset and length of each segment, in ascending order.
     pub(crate) segments: Vec<(Offset, u64)>,
-    /// Where the first of them begins. Without any, where the log goes on.
+    /// Base offset of the first segment. If there is none, the offset at which the log continues.
     pub(crate) begin: Offset,
     pub(crate) leader_epochs: Vec<(i32, Offset)>,
     pub(crate) cleaned_to: Offset,
-    /// 0 when no file says it.
+    /// 0 if no file records it.
     pub(crate) log_start: Offset,
 }
 
 impl Found {
-    /// Reads what there is. `bases` are those of the segment files, ascending; the journal moves
-    /// the log's start to `start`, and its first batch of the log begins at `journal`. Those that it
-    /// only refers to end at `referred`.
+    /// Scans the directory. `bases` are the base offsets of the segment files in ascending order.
+    /// `start` is the log start offset set by the journal, `journal` the base offset of the log's
+    /// first batch in the journal, and `referred` the end offset of the batches that the journal
+    /// only references.
     pub(crate) fn read(
         script: &mut Script,
         folder: &str,
@@ -47,7 +48,8 @@ impl Found {
             Ok(read(name)?.and_then(|text| files::parse_one_offset(&text)).unwrap_or(0).max(0))
         };
         let (cleaned_to, log_start) = (offset(files::CLEANED_TO)?, offset(files::LOG_START)?);
-        // Below the start, and maybe with holes: removals too are lost in any order.
+        // Drop segments below the log start offset. They may have gaps, because removals can also
+        // be lost in any order.
         let start = start.max(log_start);
         let below = bases.windows(2).take_while(|pair| pair[1] <= start).count();
         let mut gone: Vec<Offset> = bases.drain(..below).collect();
@@ -57,18 +59,19 @@ impl Found {
         });
         if let Some(journal) = journal.filter(|journal| start < begin && *journal < begin) {
             if referred > journal.max(start) {
-                // The files are the only copy of those.
+                // The missing segments were the only copy of the referenced batches.
                 return Err(Stop::Damaged(alloc::format!(
-                    "{folder}: the segments below {begin} are missing"
+                    "{folder}: the segments below offset {begin} are missing"
                 )));
             }
-            // Files that were not synced are lost in any order: the first ones may be gone and
-            // those behind them there. No checkpoint came since, so the journal has all of it.
+            // Unsynced files can be lost in any order, so the first segments may be missing while
+            // later ones exist. There has been no checkpoint since, so the journal has all of their
+            // data.
             mark!(RecoveryHoleRefilled);
             begin = journal;
             gone.append(&mut bases);
         }
-        // From the end, so that a crash leaves no hole that was not there.
+        // Delete from the end, so that a crash does not create a new gap.
         for base in gone.into_iter().rev() {
             for kind in SEGMENT_KINDS {
                 script.ask(FileOp::Remove { path: kind.path(folder, base) })?;
@@ -88,10 +91,10 @@ impl Found {
     }
 }
 
-/// The leader epochs of a log whose batches say `batches`: the epoch, base offset and the offset
-/// behind the last record of each, ascending. Of what the file says only that is believed which
-/// fits them: where an epoch began whose first records a cleaning took, and what went before the
-/// batches. A file cannot tell that it is damaged when its numbers still read well.
+/// Rebuilds the leader epochs from `batches` (epoch, base offset and end offset of each, in
+/// ascending order). The epoch file has no checksum, so its entries are used only where they are
+/// consistent with the batches: for the start of an epoch whose first records were cleaned, and for
+/// epochs before the first batch.
 pub(crate) fn epochs_that_fit(
     file: &[(i32, Offset)],
     batches: impl Iterator<Item = (i32, Offset, Offset)>,
@@ -114,17 +117,17 @@ pub(crate) fn epochs_that_fit(
     if end.is_none() { file.to_vec() } else { epochs }
 }
 
-/// The batches of a log that the journal speaks of.
+/// A log's batches in the journal, whether stored or referenced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct InJournal {
-    /// Base offset, offset behind the last record, and CRC, ascending.
+    /// Base offset, end offset and CRC of each batch, in ascending order.
     batches: Vec<(Offset, Offset, u32)>,
-    /// Whether it only refers to some.
+    /// Whether any of them is only referenced.
     pub(crate) refers: bool,
 }
 
 impl InJournal {
-    /// Of these entries.
+    /// Collects the batches of these entries.
     pub(crate) fn of(entries: &[Entry]) -> Self {
         let appended = entries.iter().filter_map(|entry| match entry {
             Entry::Append { block, .. } => {
@@ -137,9 +140,9 @@ impl InJournal {
         Self { batches: appended.collect(), refers }
     }
 
-    /// Whether the journal speaks of another batch where a file has this one. Then this one's turn
-    /// failed after it had gone to its segment, and it is not the log's. Below `cleaned_to` a cleaning may have
-    /// written it anew.
+    /// Returns whether the journal has a different batch at the offsets of `block`. If so, `block`
+    /// was written directly by a turn that then failed, and is not part of the log. Batches below
+    /// `cleaned_to` are exempt, because the cleaner may have rewritten them.
     pub(crate) fn replace(&self, block: &Block, cleaned_to: Offset) -> bool {
         let header = &block.header;
         let at = self.batches.partition_point(|(_, end, _)| *end <= header.base_offset);
@@ -150,29 +153,30 @@ impl InJournal {
     }
 }
 
-/// Where there may be holes between a log's batches.
+/// Decides where offset gaps between a log's batches are legitimate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Holes {
-    /// A checkpoint says which segments there are: what is missing between them was cleaned.
+    /// A checkpoint lists the segments, so any gap between them is due to cleaning.
     pub(crate) known: bool,
-    /// Below, a cleaning may have left holes.
+    /// Upper bound of the offset gaps left by cleaning.
     pub(crate) cleaned_to: Offset,
-    /// What the journal has all of, from the first batch up to the end.
+    /// The offset range for which the journal has every batch.
     pub(crate) journal: Option<(Offset, Offset)>,
 }
 
 impl Holes {
-    /// Whether a batch at `base` may be the next one where `expected` is. Without a checkpoint
-    /// nobody knows which segments there were: a hole that no cleaning left is what is missing of
-    /// them. Nor does anybody know who left one below `cleaned_to`: that is noted before the
-    /// cleaning counts, and also there segments that were not synced, or whose removal was not,
-    /// are lost in any order. What the journal can fill is filled: at worst that
-    /// undoes a part of a cleaning.
+    /// Returns whether a batch at `base` may come next when `expected` is the next offset.
+    ///
+    /// Without a checkpoint the list of segments is unknown, so a gap that cleaning cannot have
+    /// left means that segments are missing. Even below `cleaned_to` the cause is ambiguous: that
+    /// offset is recorded before the cleaning commits, and unsynced segments and removals can be
+    /// lost in any order. A gap that the journal can fill is therefore rejected and refilled, which
+    /// at worst undoes part of a cleaning run.
     pub(crate) fn admit(self, base: Offset, expected: Offset) -> bool {
         base == expected || (base > expected && (self.known || self.cleaned(base, expected)))
     }
 
-    /// The same of a segment without batches, which may begin where the cleaning ended.
+    /// Like `admit`, for an empty segment, which may begin exactly where the cleaned range ends.
     pub(crate) fn admit_empty(self, base: Offset, expected: Offset) -> bool {
         Self { cleaned_to: self.cleaned_to.saturating_add(1), ..self }.admit(base, expected)
     }
@@ -187,7 +191,7 @@ impl Holes {
 mod tests {
     use super::*;
 
-    /// Epoch 1 in 0 to 9, epoch 4 in 12 to 19: the records of 10 and 11 were cleaned.
+    /// Epoch 1 has offsets 0 to 9 and epoch 4 has 12 to 19. Offsets 10 and 11 were cleaned.
     const BATCHES: [(i32, Offset, Offset); 3] = [(1, 0, 5), (1, 5, 10), (4, 12, 20)];
 
     fn told(file: &[(i32, Offset)]) -> Vec<(i32, Offset)> {
@@ -195,13 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_begins_where_the_file_says_when_its_first_records_were_cleaned() {
+    fn epoch_start_comes_from_file_when_first_records_were_cleaned() {
         assert_eq!(told(&[(1, 0), (4, 10)]), [(1, 0), (4, 10)]);
         assert_eq!(told(&[(1, 0), (4, 12)]), [(1, 0), (4, 12)]);
     }
 
     #[test]
-    fn epochs_of_a_damaged_file_are_not_those_of_the_batches() {
+    fn epoch_file_entries_inconsistent_with_batches_are_ignored() {
         for file in [&[][..], &[(9, 0)], &[(1, 3), (4, 13)], &[(1, 0), (4, 9)], &[(2, 0), (4, 30)]]
         {
             assert_eq!(told(file), [(1, 0), (4, 12)], "{file:?}");
@@ -209,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_went_before_the_batches_is_known_from_the_file_alone() {
+    fn epochs_before_first_batch_come_from_file() {
         assert_eq!(epochs_that_fit(&[(0, 3), (2, 8)], [].into_iter()), [(0, 3), (2, 8)]);
         let behind = [(3, 20, 25)];
         assert_eq!(
@@ -219,10 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_is_one_that_a_cleaning_left_and_nothing_can_fill() {
+    fn gap_is_accepted_only_if_cleaned_and_not_in_journal() {
         const NONE: Option<(Offset, Offset)> = None;
-        // Known, cleaned to, the journal's, next batch, where it should be; of a batch, of an
-        // empty segment.
+        // `known`, `cleaned_to`, journal range, next base offset, expected offset; result for a
+        // batch, result for an empty segment.
         for (known, cleaned_to, journal, base, expected, batch, empty) in [
             (false, 0, NONE, 5, 5, true, true),
             (true, 0, NONE, 5, 5, true, true),

@@ -1,8 +1,8 @@
-//! The start of one log. Whoever says what the log was, it becomes an image first, as the checkpoint
-//! has one, and then starts by the same steps: its files are cut to the image, its indexes and its
-//! snapshot are believed or made again, and the journal's tail goes on where it ends.
+//! Recovery of one log. Whatever its origin, the log is first described by a checkpoint entry (an
+//! image) and then recovered by the same steps: its files are truncated to the image, its indexes
+//! and snapshot are validated or rebuilt, and the journal's tail is appended.
 //!
-//! What the files say that no checkpoint describes is judged in [`super::files_alone`].
+//! Files that no checkpoint describes are validated in [`super::files_alone`].
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -28,17 +28,18 @@ use crate::store::log::segment::Segment;
 use crate::store::log::{Folder, Log};
 use crate::types::Offset;
 
-pub(super) const REFERENCE_DAMAGED: &str = "a batch is not where the journal says";
+pub(super) const REFERENCE_DAMAGED: &str =
+    "a batch that the journal references is missing from its segment";
 
-/// A log that was read.
+/// The result of recovering a log.
 #[derive(Clone, Debug)]
 pub(crate) struct Started {
-    /// The log, before the journal's tail; `None` when it cannot be used at all.
+    /// The log before the journal's tail is replayed, or `None` if it is unusable.
     pub(crate) log: Option<Log>,
-    /// What the node is told, before the journal's tail.
+    /// The state to report to the node, before the journal's tail is replayed.
     pub(crate) recovered: RecoveredLog,
     pub(crate) entries: Vec<Entry>,
-    /// Why it is not served.
+    /// The corruption that keeps the log offline, if any.
     pub(crate) damage: Option<String>,
     /// Whether the next checkpoint has to write its files.
     pub(crate) changed: bool,
@@ -48,7 +49,7 @@ pub(crate) struct Started {
 pub(super) enum Step {
     Open,
     Segment(usize),
-    /// What the journal holds in front of the batches that it refers to is written to its segment.
+    /// Rewriting the journal's batches that precede the referenced batches to their segment.
     Stretch,
     Snapshot,
     Scan {
@@ -63,34 +64,35 @@ pub(super) enum Step {
     End,
 }
 
-/// One log's start as far as it has come.
+/// The recovery state of one log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct StartLog {
     pub(super) plan: LogPlan,
     pub(super) folder: String,
     pub(super) step: Step,
     pub(super) log: Log,
-    /// The segments' sizes that must be readable; the files' lengths when nobody says them.
+    /// The required size of each segment. Without a checkpoint, the file lengths.
     pub(super) sizes: Vec<u64>,
-    /// Whether snapshot and transaction indexes can be believed.
+    /// Whether the snapshot and the transaction indexes can be trusted.
     trusted: bool,
     scan_wanted: bool,
     snapshot: Option<(Offset, Bytes)>,
     pub(super) tail: Vec<BatchSummary>,
     pub(super) damage: Option<String>,
-    /// Where the batches that the journal holds of it begin and end.
+    /// The offset range of the log's batches in the journal.
     pub(super) journal: Option<(Offset, Offset)>,
-    /// A scan met what a failed turn left, and more behind it: nothing is to be cut.
+    /// The scan found a batch of a failed turn with more data after it, so the log must not be
+    /// truncated.
     pub(super) unsure: bool,
-    /// The batches that the journal speaks of.
+    /// The log's batches in the journal, whether stored or referenced.
     appended: InJournal,
-    /// All of it is in the journal: what the folder holds is wiped.
+    /// The whole log is in the journal, so its directory is wiped.
     is_wiped: bool,
-    /// What is in the files behind what the image says.
+    /// The batches in the segment files after the end of the image.
     stretch: Stretch,
-    /// Where the image's records end, without that.
+    /// The image's log end offset, excluding those batches.
     image_end: Offset,
-    /// The names in its folder.
+    /// The file names in the log's directory.
     names: BTreeSet<String>,
 }
 
@@ -147,7 +149,7 @@ impl StartLog {
         }
     }
 
-    /// Runs one step; the log when it was the last.
+    /// Runs one step. Returns the result if it was the last.
     pub(crate) fn step(
         &mut self,
         script: &mut Script,
@@ -172,7 +174,8 @@ impl StartLog {
         Ok(None)
     }
 
-    /// Lists the folder, removes what the image does not know, and finds the segments.
+    /// Lists the directory, removes the files that the image does not include, and finds the
+    /// segments.
     fn open(&mut self, script: &mut Script) -> Result<(), Stop> {
         let (origin, start) = (self.plan.origin, self.start_offset());
         let is_found = origin == Origin::Files;
@@ -210,7 +213,7 @@ impl StartLog {
             Ok((names, snapshots, found))
         })?;
         if names.contains(files::ELSEWHERE) {
-            let reason = "its records are in a directory that was not imported";
+            let reason = "the log's records are in a directory that was not imported";
             self.damage.get_or_insert_with(|| String::from(reason));
         }
         self.names = names;
@@ -218,7 +221,7 @@ impl StartLog {
         self.log.durable.snapshots.sort_unstable();
         self.log.folder.state = match origin {
             Origin::Journal => Folder::Bare,
-            // Of a log that no checkpoint speaks of nothing is sure to be durable.
+            // Without a checkpoint, none of the log's files is known to be durable.
             Origin::Checkpoint | Origin::Files => Folder::Present { durable: !is_found },
         };
         if self.names.contains(files::LOG_START) {
@@ -237,19 +240,19 @@ impl StartLog {
         Ok(())
     }
 
-    /// Where the first batch begins that the journal holds of the log. From there on it holds all
-    /// that a crash may have taken out of the segments.
+    /// Returns the base offset of the log's first batch in the journal. From there on, the journal
+    /// has everything that a crash may have removed from the segments.
     pub(super) fn journal_begins(&self) -> Option<Offset> {
         self.journal.map(|(begin, _)| begin)
     }
 
-    /// Where there may be holes between the log's batches.
+    /// Returns the policy for offset gaps in this log.
     fn holes(&self) -> Holes {
         let known = self.plan.origin != Origin::Files;
         Holes { known, cleaned_to: self.log.cleaned.holes_end, journal: self.journal }
     }
 
-    /// Where the log will begin once the journal's tail is in.
+    /// Returns the log start offset after the journal's tail has been replayed.
     pub(super) fn start_offset(&self) -> Offset {
         let moves = self.plan.entries.iter().filter_map(|entry| match entry {
             Entry::LogStart { offset, .. } => Some(*offset),
@@ -269,7 +272,7 @@ impl StartLog {
         if loaded.length < image.size {
             self.damage.get_or_insert_with(|| {
                 format!(
-                    "segment {} has {} of {} durable bytes",
+                    "segment {} is truncated: it has {} of {} durable bytes",
                     image.base, loaded.length, image.size
                 )
             });
@@ -291,10 +294,10 @@ impl StartLog {
         Ok(())
     }
 
-    /// Takes in what lies behind what the image says. When all is scanned anyway that finds it.
+    /// Indexes the batches after the end of the image. Not needed if the whole log is scanned.
     fn take_stretch(&mut self, interval: u32) {
         for (base, size, summary) in self.stretch.batches() {
-            // Its segment may be gone, where all of it is below the log's start.
+            // The segment may have been deleted, if it is entirely below the log start offset.
             if let Some(at) = self.log.index_of(base) {
                 self.log.segments[at].add(&summary.header, size, interval);
             }
@@ -303,7 +306,8 @@ impl StartLog {
         let count = self.log.segments.len();
         for (at, segment) in self.log.segments.iter_mut().enumerate() {
             segment.written = segment.size;
-            // Also one that has not grown: the stretch may begin with the next.
+            // This includes a segment that has not grown, because the new batches may begin in the
+            // next one.
             if at + 1 < count && !self.stretch.is_empty() {
                 segment.index_time();
             }
@@ -315,7 +319,7 @@ impl StartLog {
         let empty = image.segments.iter().all(|known| known.size == 0);
         if let Some(image) = image.snapshot {
             let path = Kind::Snapshot.path(&self.folder, image.offset);
-            // A byte more, to see whether there is one.
+            // Read one extra byte to detect a file that is too long.
             let length = image.file.length.saturating_add(1);
             let bytes = script.run(|script| script.read(&path, 0, length))?;
             let whole = bytes.len() == image.file.length as usize;
@@ -355,7 +359,7 @@ impl StartLog {
         self.step = Step::Scan { segment: 0, position: 0, need: 0 };
     }
 
-    /// Reads and checks the next bytes of a segment, and rebuilds its indexes.
+    /// Reads and verifies the next chunk of a segment, and rebuilds its indexes.
     fn scan(
         &mut self,
         script: &mut Script,
@@ -374,14 +378,14 @@ impl StartLog {
         let path = Kind::Log.path(&self.folder, segment.base);
         let first = if holes.known { segment.base } else { self.log.log_end };
         let mut lowest = end_of(&self.tail).unwrap_or(first);
-        // An empty one, so no batch of it says so.
+        // An empty segment has no batch to reveal a gap, so check its base offset.
         if position == 0 && left == 0 && !holes.admit_empty(segment.base, lowest) {
             self.bad_batch(at, 0);
             return Ok(());
         }
         if left == 0 {
             segment.written = segment.size;
-            // What only files speak of has an empty image.
+            // A log known only from its files has an empty image.
             let durable = self.plan.image.segments.get(at).filter(|_| holes.known);
             segment.durable = durable.map_or(0, |image| image.size);
             if at + 1 < self.sizes.len() {
@@ -403,8 +407,8 @@ impl StartLog {
                         && (appended.replace(&block, holes.cleaned_to)
                             || next_base.is_some_and(|next| block.end() > next)) =>
                 {
-                    // What a failed turn left. Which files are the log's nobody can tell for sure
-                    // where the journal, or another file, goes on in its place.
+                    // This batch is from a failed turn. If the journal's references or another
+                    // segment continue in its place, it is unclear which files belong to the log.
                     self.unsure = next_base.is_some() || appended.refers;
                     break Unreadable::Damaged;
                 }
@@ -434,13 +438,13 @@ impl StartLog {
         Ok(())
     }
 
-    /// What the files hold is not what they are to hold.
+    /// Handles an invalid batch by truncating the log or marking it corrupt.
     fn bad_batch(&mut self, at: usize, position: u64) {
         self.step = if self.plan.origin == Origin::Files && self.may_cut(at, position) {
             Step::Cut { segment: at, position }
         } else {
             let base = self.log.segments[at].base;
-            self.damage = Some(format!("segment {base} is damaged at byte {position}"));
+            self.damage = Some(format!("segment {base} is corrupt at byte {position}"));
             Step::End
         };
     }
@@ -453,7 +457,9 @@ impl StartLog {
         let image = &self.plan.image;
         let end = end_of(&self.tail);
         if self.damage.is_none() && end.is_some_and(|end| end != image.log_end) {
-            self.damage = Some(String::from("the last batch is not the checkpoint's"));
+            self.damage = Some(String::from(
+                "the last batch does not end at the checkpoint's log end offset",
+            ));
         }
         let mut log = self.log.clone();
         if self.damage.is_some() && !is_found {
@@ -485,7 +491,7 @@ impl StartLog {
     }
 }
 
-/// Where the batches in the journal's tail of a log begin and end.
+/// Returns the offset range of a log's batches in the journal's tail.
 fn in_journal(entries: &[Entry]) -> Option<(Offset, Offset)> {
     let blocks = entries.iter().filter_map(|entry| match entry {
         Entry::Append { block, .. } => Some(block),
@@ -496,12 +502,12 @@ fn in_journal(entries: &[Entry]) -> Option<(Offset, Offset)> {
         Some((begin, end)) if block.header.base_offset <= end => {
             Some((begin, block.end().max(end)))
         }
-        // What does not follow is not there for this.
+        // Ignore batches after a gap.
         Some(_) => known,
     })
 }
 
-/// Where the batches that were read end.
+/// Returns the end offset of the scanned batches.
 pub(super) fn end_of(tail: &[BatchSummary]) -> Option<Offset> {
     tail.last().map(|last| last.header.last_offset().saturating_add(1))
 }

@@ -1,25 +1,25 @@
-//! The start: checkpoint, journal, then log after log.
+//! Recovery at startup: reads the checkpoint, then the journal, then each log.
 //!
-//! Reads before it writes, and what it writes (cutting what lies beyond the checkpoint, bringing
-//! the journal's tail into the segments) gives the same again after a crash in its middle. The
-//! journal is not written before the checkpoint that ends the start is durable.
+//! Recovery reads before it writes. Its writes (truncating files to the checkpoint, replaying the
+//! journal's tail into the segments) are idempotent, so a crash during recovery is safe. The
+//! journal is not written until the checkpoint that ends recovery is durable.
 //!
-//! What becomes of a log (`store/tests/starts.rs` has a test for every row):
+//! The outcome for each log (`store/tests/startup.rs` has a test for every row):
 //!
-//! | who says what it was | the journal has since | its files | it |
+//! | known from | journal's tail | the log's files | outcome |
 //! |---|---|---|---|
-//! | the checkpoint | anything | lack something of that | is not served |
-//! | the checkpoint | nothing, or batches | hold it; what is behind does not matter | goes on with the batches |
-//! | the checkpoint | references | hold those batches too | goes on with them |
-//! | the checkpoint | references | lack a batch | is not served; with `durability=os` the journal ends there |
-//! | the checkpoint | its deletion | anything | is gone, and its folder goes |
-//! | the journal creates it | nothing, or batches | are wiped | is what the journal has |
-//! | the journal creates it | references | as above | as above |
-//! | only its files: both checkpoint files are lost | nothing | are good up to a torn end | ends there |
-//! | only its files | nothing | lack what their snapshot knows, or are damaged before the end | is not served |
-//! | only its files | batches | are good up to where those go on | goes on with them |
-//! | only its files, and the metadata has no such partition | anything | stay as they are | is nobody's ([`strangers`]) |
-//! | nobody, and there is a checkpoint | | stay as they are | is nobody's |
+//! | the checkpoint | anything | lack checkpointed data | offline |
+//! | the checkpoint | nothing, or batches | have the checkpointed data; the rest is ignored | the batches are appended |
+//! | the checkpoint | references | also have the referenced batches | the batches are appended |
+//! | the checkpoint | references | lack a referenced batch | offline; with `durability=os` the journal ends there |
+//! | the checkpoint | its deletion | anything | deleted with its directory |
+//! | its creation in the journal | nothing, or batches | are wiped | rebuilt from the journal |
+//! | its creation in the journal | references | as above | as above |
+//! | its files only (both checkpoint files are lost) | nothing | are valid up to a torn end | truncated there |
+//! | its files only | nothing | end before their snapshot, or are corrupt before the end | offline |
+//! | its files only | batches | are valid up to the first of those | the batches are appended |
+//! | its files only, and the partition is not in the metadata | anything | are left unchanged | unknown directory ([`strangers`]) |
+//! | nothing, although there is a checkpoint | | are left unchanged | unknown directory |
 
 mod files_alone;
 mod found;
@@ -53,23 +53,23 @@ use crate::store::journal::frame::Entry;
 use crate::time::Timestamp;
 use crate::types::TopicPartition;
 
-/// How far the start has come.
+/// The lifecycle phase of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Phase {
     New,
     Recovering(Box<Recovery>),
     Running,
-    /// The start found what it cannot go on from.
+    /// Recovery failed.
     Dead,
 }
 
 impl Store {
-    /// Whether the start is over. What it goes by is durable.
+    /// Returns whether recovery has completed. The state that it read is durable.
     pub(super) fn is_running(&self) -> bool {
         self.phase == Phase::Running
     }
 
-    /// Goes on with recovery until it needs a file.
+    /// Advances recovery until it needs the result of a file operation.
     pub(crate) fn recover(&mut self) {
         while matches!(self.phase, Phase::Recovering(_)) {
             let phase = core::mem::replace(&mut self.phase, Phase::New);
@@ -104,7 +104,7 @@ impl Store {
         }
     }
 
-    /// An operation of recovery has ended.
+    /// Handles the result of a file operation of recovery.
     pub(crate) fn start_answered(&mut self, now: Timestamp, result: FileResult) {
         self.checkpoints.last_at = now;
         if let Phase::Recovering(recovery) = &mut self.phase {
@@ -124,7 +124,7 @@ impl Store {
         }
     }
 
-    /// Runs one step; `true` when it was the last.
+    /// Runs one step. Returns `true` if it was the last.
     fn recovery_step(&mut self, recovery: &mut Recovery) -> Result<bool, Stop> {
         match &mut recovery.step {
             Step::Root => recovery.read_root()?,
@@ -176,7 +176,7 @@ impl Store {
         Ok(false)
     }
 
-    /// A log's files were read: takes it in, with the journal's tail, and tells the node.
+    /// Registers a recovered log, replays its part of the journal's tail and notifies the node.
     fn log_recovered(&mut self, end: Started) -> Result<(), Stop> {
         let Started { log, mut recovered, entries, damage, changed } = end;
         let id = recovered.id;
@@ -186,12 +186,16 @@ impl Store {
             self.out.events.push_back(StoreEvent::Fault(format!("{}: {reason}", recovered.topic)));
         }
         let Some(mut log) = log else {
-            // Nothing to append to: what the journal holds for it must not be dropped.
+            // The log is unusable, and its batches in the journal must not be dropped.
             let lost = entries
                 .iter()
                 .any(|entry| matches!(entry, Entry::Append { .. } | Entry::Refer { .. }));
             if lost {
-                let reason = format!("{}: damaged, and the journal holds more", recovered.topic);
+                let reason = format!(
+                    "{}: the log is corrupt and the journal has batches that cannot be appended \
+                     to it",
+                    recovered.topic
+                );
                 return Err(Stop::Damaged(reason));
             }
             if self.config.durability == Durability::Os {
@@ -228,7 +232,7 @@ impl Store {
     }
 }
 
-/// Notes in a log's folder that the log is damaged.
+/// Returns the operation that writes the `DAMAGED` flag file into a log's directory.
 fn mark_damaged(topic: &TopicPartition) -> FileOp {
     FileOp::Write {
         path: files::in_folder(&files::folder(topic), files::DAMAGED),
@@ -239,8 +243,8 @@ fn mark_damaged(topic: &TopicPartition) -> FileOp {
     }
 }
 
-/// Gives both journal files their size. Their contents stay: they are needed until the checkpoint
-/// that ends recovery.
+/// Preallocates both journal files. Their contents are preserved, because they are needed until the
+/// checkpoint that ends recovery.
 fn allocate(script: &mut Script, bytes: u64) -> Result<(), Stop> {
     for name in files::JOURNAL {
         let path = FilePath::from(name);

@@ -1,4 +1,4 @@
-//! What a start knows of each log before it looks at the log's files.
+//! Builds the recovery plan of each log, before its files are read.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -14,31 +14,31 @@ use crate::types::{
     TopicPartition,
 };
 
-/// Segment size of a log that only its files speak of, as Apache Kafka's default.
+/// Segment size of a log that is known only from its files: Apache Kafka's default.
 const FOUND_SEGMENT_BYTES: u32 = 1 << 30;
 
-/// Who says what a log was when the journal's tail began.
+/// The source of a log's state at the beginning of the journal's tail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Origin {
     /// The checkpoint.
     Checkpoint,
-    /// The journal: it creates the log, so it was empty.
+    /// The journal creates the log, so it was empty.
     Journal,
-    /// Nobody but the log's own files.
+    /// Only the log's own files.
     Files,
 }
 
-/// A log to be started.
+/// The recovery plan of one log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LogPlan {
     pub(crate) id: PartitionId,
     pub(crate) topic: TopicPartition,
     pub(crate) origin: Origin,
-    /// What the log was. Of one that only its files speak of that is found out by reading them.
+    /// The log's initial state. For a log known only from its files, scanning them fills it in.
     pub(crate) image: LogImage,
-    /// The journal's tail of it.
+    /// The log's entries in the journal's tail.
     pub(crate) entries: Vec<Entry>,
-    /// The references in that, looked at.
+    /// The checked references among those entries.
     pub(crate) references: LogReferences,
 }
 
@@ -54,8 +54,8 @@ impl LogPlan {
     }
 }
 
-/// Puts together what the checkpoint, the journal's tail and the folders say of each log. Returns
-/// the logs in the order of their start, and the folders that are to be removed.
+/// Combines the checkpoint, the journal's tail and the directory listing into a plan per log.
+/// Returns the plans in recovery order, and the directories to remove.
 pub(crate) fn plan(
     image: Image,
     found: Vec<(TopicPartition, TopicId)>,
@@ -87,8 +87,8 @@ pub(crate) fn plan(
         match entry {
             Entry::Create { topic, segment_bytes, .. } => {
                 let topic = TopicPartition::new(topic, id.partition);
-                // Created anew under the same name: what the folder holds is wiped either way, and
-                // the older log is gone, also when the turn that was to delete it failed.
+                // A log recreated under the same name wipes the directory. The older log is gone,
+                // even if the turn that deleted it failed.
                 let folder = files::folder(&topic);
                 deleted.remove(&folder);
                 if let Some(older) = known.insert(folder, id.topic_id)
@@ -96,8 +96,9 @@ pub(crate) fn plan(
                 {
                     plans.remove(&PartitionId { topic_id: older, partition: id.partition });
                 }
-                // A folder that says it is this log's stays so, also when an older namesake's creation
-                // has just taken it out: it may have been through checkpoints that are lost.
+                // A directory with this log's topic id is kept, even if the creation of an older
+                // log with the same name just removed its plan. It may contain data covered by
+                // checkpoints that were lost.
                 let origin = if in_folders.contains(&id) { Origin::Files } else { Origin::Journal };
                 plans.entry(id).or_insert_with(|| LogPlan::empty(origin, id, topic, segment_bytes));
             }
@@ -125,7 +126,7 @@ pub(crate) fn plan(
     (logs.into(), removals.collect())
 }
 
-/// The metadata log first, then the coordinators' logs.
+/// Returns the recovery priority: the metadata log first, then the coordinators' logs.
 fn rank(topic: &TopicPartition) -> u8 {
     match topic.topic.as_str() {
         METADATA_TOPIC => 0,

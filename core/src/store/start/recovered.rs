@@ -1,4 +1,4 @@
-//! What a start found of one log, as its partition takes it.
+//! The recovered state of a log, in the form that its partition consumes.
 
 use crate::batch::StoredBatch;
 pub use crate::partition::{BatchSummary, RecoveredLog};
@@ -10,7 +10,7 @@ impl From<&Block> for BatchSummary {
     }
 }
 
-/// What is kept of a batch that is at hand.
+/// Returns the summary of a batch: its header and, for a marker, its decision.
 #[must_use]
 pub fn summary_of(batch: &StoredBatch) -> BatchSummary {
     BatchSummary::from(&Block::from(batch.clone()))

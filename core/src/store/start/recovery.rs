@@ -1,5 +1,5 @@
-//! What a start reads before it comes to the logs: the checkpoint, the journal, and the folders that
-//! neither speaks of.
+//! The recovery steps that precede the individual logs: reading the checkpoint, the journal, and
+//! the directories that neither mentions.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,41 +23,42 @@ use crate::store::journal::frame::{Entry, Frame, Scan, Scanned};
 use crate::store::writing::removals::Removal;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicId, TopicPartition};
 
-/// Bytes of a `partition.metadata` at most.
+/// Maximum size of a `partition.metadata` file.
 const METADATA_BYTES_MAX: u32 = 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Step {
-    /// The data folder.
+    /// List the data directory.
     #[default]
     Root,
-    /// One of the checkpoint files.
+    /// Read one of the checkpoint files.
     Checkpoint(usize),
-    /// The checkpoint file that is damaged, or older than the other.
+    /// Remove the checkpoint file that is corrupt or older than the other.
     OtherCheckpoint,
-    /// One of the journal files.
+    /// Read one of the journal files.
     Journal(usize),
-    /// Which of their turns count.
+    /// Select the turns to replay.
     Frames,
-    /// Whether the batches are there that the turns refer to.
+    /// Check that the batches referenced by those turns exist.
     References,
-    /// What was read so far made durable.
+    /// Sync everything read so far.
     Sync,
-    /// Which folders nothing read so far speaks of.
+    /// Find the directories that neither the checkpoint nor the journal mentions.
     Folders,
-    /// Whose those folders are, one after the other.
+    /// Read the topic id of each of those directories.
     Unknown,
-    /// What logs there are.
+    /// Build the list of logs to recover.
     Plan,
-    /// Whose the logs are that only their files speak of. Nothing in their folders is touched before.
+    /// Wait for the node to confirm which logs known only from their files belong to this broker.
+    /// Their directories are not modified until then.
     Judgement,
-    /// One log.
+    /// Recover one log.
     Log(Box<StartLog>),
-    /// Space for the journal files.
+    /// Preallocate the journal files.
     Allocate,
 }
 
-/// Recovery as far as it has come.
+/// The state of recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Recovery {
     pub(super) script: Script,
@@ -65,32 +66,32 @@ pub(crate) struct Recovery {
     names: Vec<String>,
     checkpoint: Option<Image>,
     checkpoint_bytes: BytesMut,
-    /// What the first checkpoint file holds, until the other was read.
+    /// The contents of the first checkpoint file, kept until the second has been read.
     first_checkpoint: Bytes,
-    /// Which of them counts.
+    /// Index of the checkpoint file in use.
     checkpoint_file: usize,
     scan: Scan,
     scanned: u64,
-    /// What each journal file holds.
+    /// The frames of each journal file.
     frames: [Vec<Frame>; 2],
     /// The turns after the checkpoint.
     tail: Vec<Frame>,
     references: References,
     /// Highest generation of a journal file.
     pub(super) generation: u64,
-    /// A turn number above all that were read.
+    /// A turn number higher than any that was read.
     pub(super) next_turn: u64,
-    /// The last turn that counts.
+    /// The last turn to replay.
     pub(super) last: u64,
     unknown: VecDeque<TopicPartition>,
-    /// Whose log each of those folders is, by its own words.
+    /// The log of each unknown directory, according to its `partition.metadata`.
     named: Vec<(TopicPartition, Option<PartitionId>)>,
-    /// Those of them that nothing speaks of.
+    /// The unknown directories that no journal entry or pending removal accounts for.
     pub(super) unjudged: BTreeMap<String, Option<PartitionId>>,
-    /// The logs in them that are to be read.
+    /// The logs in unknown directories that are to be recovered.
     found: Vec<(TopicPartition, TopicId)>,
     logs: VecDeque<LogPlan>,
-    /// Whether somebody was asked whose they are, and has answered.
+    /// Whether `LogsUnjudged` has been emitted. The next field is whether the node has responded.
     pub(super) asked: bool,
     judged: bool,
 }
@@ -105,7 +106,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Reads one of the checkpoint files; of those that are whole the newer one counts.
+    /// Reads one of the checkpoint files. The newer of the valid ones is used.
     pub(super) fn read_checkpoint(&mut self, file: usize, chunk: u32) -> Result<(), Stop> {
         let name = files::CHECKPOINTS[file];
         if self.names.iter().any(|there| there == name) {
@@ -121,7 +122,7 @@ impl Recovery {
         let image = Image::decode(&bytes);
         let is_copy = file > 0;
         if let Some(image) = image {
-            // A start may have dropped turns behind the same last one.
+            // Compare generations too: a recovery may have dropped turns after the same sequence.
             let age = |image: &Image| (image.sequence, image.generation);
             let newer = |known: &Image| age(&image) > age(known);
             if self.checkpoint.as_ref().is_none_or(newer) {
@@ -146,10 +147,10 @@ impl Recovery {
         Ok(())
     }
 
-    /// Removes the checkpoint file that does not count, before anything is done that only the other
-    /// knows of: a cleaning put in place takes files away that an older one
-    /// speaks of, and the older one would count when the newer one is lost. The checkpoint that ends
-    /// the start writes both; to write it here would take space that a full disk does not have.
+    /// Removes the checkpoint file that is not in use, before recovery changes any files.
+    /// Completing a cleaning run removes files that the older checkpoint references, and that
+    /// checkpoint would be used if the newer one were lost. The checkpoint that ends recovery
+    /// writes both files. Rewriting it here would fail on a full disk.
     pub(super) fn remove_other_checkpoint(&mut self) -> Result<(), Stop> {
         let path = FilePath::from(files::CHECKPOINTS[1 - self.checkpoint_file]);
         self.script.run(|script| {
@@ -170,7 +171,7 @@ impl Recovery {
         let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
         loop {
             match self.scan.next() {
-                // Its batches would keep all that was read in memory.
+                // Drop the entries of covered turns, which would keep the read buffers in memory.
                 Scanned::Frame(Frame { stamp, .. }) if stamp.sequence <= covered => {
                     self.frames[file].push(Frame { stamp, entries: Vec::new() });
                 }
@@ -188,8 +189,9 @@ impl Recovery {
         Ok(())
     }
 
-    /// What the turns after the checkpoint promised. The settings may have changed since: what a loss
-    /// of power took from a broker that did not sync is no damage to one that does.
+    /// Returns the durability with which the turns after the checkpoint were written. The
+    /// configuration may have changed since, and data that a broker lost because it did not sync
+    /// must not be treated as corruption.
     pub(super) fn durability(&self, now: Durability) -> Durability {
         let then = self.checkpoint.as_ref().map(|image| image.durability);
         if now == Durability::Fsync && then == Some(Durability::Os) {
@@ -199,8 +201,8 @@ impl Recovery {
         now
     }
 
-    /// Takes the turns after the checkpoint out of the journal's files, in order, and notes the
-    /// last one that counts.
+    /// Selects the turns after the checkpoint from the journal files, in order, and records the
+    /// last one.
     pub(super) fn take_tail(&mut self, durability: Durability) -> Result<(), Stop> {
         let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
         let begun = self.checkpoint.as_ref().map_or(0, |image| image.generation);
@@ -209,8 +211,8 @@ impl Recovery {
         let highest = stamps().map(|stamp| stamp.sequence).fold(covered, u64::max);
         self.next_turn = highest.saturating_add(1);
         let [mut older, mut newer] = core::mem::take(&mut self.frames);
-        // A turn that was torn, and dropped by the start before, is whole again where a later write
-        // has put the same bytes over its missing part and the rest of that write was lost.
+        // A torn turn that the previous recovery dropped can become valid again, if a later write
+        // put the same bytes over its missing part and the rest of that write was lost.
         for frames in [&mut older, &mut newer] {
             frames.retain(|frame| frame.stamp.generation >= begun);
         }
@@ -220,7 +222,7 @@ impl Recovery {
         }
         let mut last = covered;
         if let Some(first) = newer.first().map(|frame| frame.stamp) {
-            // Leftovers of a failed write behind the last frame that counts.
+            // Drop the remains of a failed write after the last valid frame.
             older.retain(|frame| frame.stamp.sequence <= first.previous);
         }
         let mut tail = Vec::new();
@@ -235,8 +237,8 @@ impl Recovery {
                 Some(_) => stamp.previous == last,
             };
             if !follows && fresh {
-                // Room is used again when a checkpoint covers what is in it. So the one that was
-                // lost covered all turns before this one, or those in between could be read.
+                // Journal space is reused only after a checkpoint covers it. The turns in between
+                // were overwritten, so the lost checkpoint covered all turns before this one.
                 mark!(RecoveryOlderTurnsCovered);
                 tail.clear();
             } else if !follows && durability == Durability::Os {
@@ -244,7 +246,7 @@ impl Recovery {
                 break;
             } else if !follows {
                 return Err(Stop::Damaged(format!(
-                    "the journal lacks turns {} to {}",
+                    "the journal is missing turns {} to {}",
                     last.saturating_add(1),
                     stamp.previous
                 )));
@@ -256,7 +258,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Looks at the next batch that the tail refers to, and notes the last turn that is whole.
+    /// Checks the next batch that the tail references. After the last one, records the last
+    /// complete turn.
     pub(super) fn check_references(&mut self, durability: Durability) -> Result<(), Stop> {
         let checkpoint = self.checkpoint.as_ref();
         if self.references.step(&mut self.script, &mut self.tail, checkpoint, durability)? {
@@ -267,9 +270,9 @@ impl Recovery {
         Ok(())
     }
 
-    /// What a process wrote that died may be in the page cache only: turns, and the names of the
-    /// checkpoint files. From here on files are changed, and removed, by what they say, and a loss of
-    /// power may not take them back.
+    /// Syncs what recovery has read. After a process crash, turns and the renames of the checkpoint
+    /// files may be only in the page cache. Recovery is about to change and remove files based on
+    /// them, so they must survive a power loss.
     pub(super) fn sync_what_was_read(&mut self) -> Result<(), Stop> {
         let mut set = self.references.files();
         set.files.extend(files::JOURNAL.map(FilePath::from));
@@ -279,15 +282,15 @@ impl Recovery {
         Ok(())
     }
 
-    /// Finds the folders of logs that neither the checkpoint knows nor the journal creates.
+    /// Finds the log directories that are neither in the checkpoint nor created in the journal.
     pub(super) fn find_unknown(&mut self) {
         let logs = self.checkpoint.iter().flat_map(|image| &image.logs);
         let known = logs
             .map(|log| files::folder(&TopicPartition::new(log.topic.clone(), log.id.partition)));
         let mut known: BTreeSet<String> = known.collect();
         if self.checkpoint.is_some() {
-            // Without a checkpoint the last turns of the journal may be missing, and a log that
-            // they created may have more in its folder.
+            // Without a checkpoint the last turns of the journal may be missing, so a log created
+            // in the journal may have more data in its directory.
             known.extend(created_folders(&self.tail));
         }
         self.unknown = self
@@ -300,8 +303,9 @@ impl Recovery {
         self.step = Step::Unknown;
     }
 
-    /// Reads whose log the next unknown folder has. It is read itself when there is no checkpoint, or
-    /// when an earlier start found it damaged: nobody else may ever speak of such a one.
+    /// Reads the topic id of the next unknown directory. Its log is recovered if there is no
+    /// checkpoint, or if an earlier recovery flagged it as corrupt, since nothing else may
+    /// reference such a log.
     pub(super) fn read_unknown(&mut self) -> Result<(), Stop> {
         let Some(topic) = self.unknown.front().cloned() else {
             self.step = Step::Plan;
@@ -315,7 +319,7 @@ impl Recovery {
             let path = files::in_folder(&folder, files::PARTITION_METADATA);
             Ok((is_wanted, script.read(&path, 0, METADATA_BYTES_MAX)?))
         })?;
-        // There is one metadata log, whatever its folder says.
+        // There is only one metadata log, regardless of its `partition.metadata`.
         let is_metadata = topic.topic.as_str() == METADATA_TOPIC && topic.partition == 0;
         let topic_id = if is_metadata {
             Some(PartitionId::METADATA.topic_id)
@@ -331,7 +335,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Finds out which logs there are. Returns the folders to be removed.
+    /// Determines the logs to recover. Returns the directories to remove.
     pub(super) fn plan(&mut self) -> Vec<Removal> {
         if !self.tail.is_empty() {
             mark!(RecoveryReplayed);
@@ -358,7 +362,7 @@ impl Recovery {
         };
     }
 
-    /// Goes on without the logs that are not ours.
+    /// Continues recovery without the logs that do not belong to this broker.
     pub(super) fn judge(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
         self.judged = true;
         self.logs.retain(|plan| !is_unsure(plan) || is_ours(plan.id));
@@ -368,13 +372,13 @@ impl Recovery {
     }
 }
 
-/// Whether only the metadata can say that a log is ours.
+/// Returns whether only the metadata can confirm that the log belongs to this broker.
 fn is_unsure(plan: &LogPlan) -> bool {
     plan.origin == Origin::Files && plan.id != PartitionId::METADATA
 }
 
-/// The folders of logs that are created in these turns. Each is wiped for its log, whatever an
-/// earlier one of that name has left.
+/// Returns the directories of the logs created in these turns. Each is wiped of whatever an earlier
+/// log with the same name left.
 fn created_folders(frames: &[Frame]) -> impl Iterator<Item = String> {
     frames.iter().flat_map(|frame| &frame.entries).filter_map(|entry| match entry {
         Entry::Create { id, topic, .. } => {

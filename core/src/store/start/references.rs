@@ -1,17 +1,17 @@
-//! Batches that the journal only refers to: each is read from its segment and checked, and a log's
-//! files are taken for what they are up to the last of them. How batches come there:
-//! [`crate::store::writing::segment_first`].
+//! Recovers batches that the journal only references. Each is read from its segment and verified,
+//! and the log's files are accepted up to the last of them. See
+//! [`crate::store::writing::segment_first`] for how they are written.
 //!
 //! Rules:
-//! * A reference without its batch ends the journal with `durability=os`: that turn was not whole
-//!   when the machine stopped. With `fsync` it is damage, and its log is not served.
-//! * Where a later turn deleted the log there is nothing to look at. What is only below the log's
-//!   start is there until a checkpoint has it.
-//! * Without a checkpoint the journal also has turns that one had covered. Their batches may have been
-//!   deleted or cleaned since, which is no loss.
-//! * Nothing is cut below the last batch referred to, and what lies before the first one in the
-//!   checkpoint's last segment is written there again from the journal: both give the same again
-//!   after a crash in the middle.
+//! * With `durability=os`, a reference without its batch ends the journal, because that turn was
+//!   incomplete when the machine crashed. With `fsync` it is corruption, and the log stays offline.
+//! * References to a log that a later turn deleted are not checked. Batches that are merely below
+//!   the log start offset stay on disk until a checkpoint covers them.
+//! * Without a checkpoint, the journal also has turns that the lost checkpoint covered. Their
+//!   batches may have been deleted or cleaned since, which is not data loss.
+//! * Nothing is truncated below the last referenced batch. Batches before the first one in the
+//!   checkpoint's last segment are rewritten from the journal. Both are idempotent, so a crash
+//!   during recovery is safe.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -31,25 +31,26 @@ use crate::store::start::recovered::BatchSummary;
 use crate::store::start::script::{Script, Stop};
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
 
-/// A reference that was looked at.
+/// A reference that has been checked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CheckedReference {
     pub(crate) at: Reference,
-    /// The batch that is there; `None` where the log is damaged.
+    /// The batch, or `None` if the log is corrupt.
     found: Option<BatchSummary>,
 }
 
 /// The references in the journal's tail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct References {
-    /// Those to be looked at, and the frame of each; `None` before that is known.
+    /// The references left to check, each with the index of its frame. `None` until they are
+    /// collected.
     to_check: Option<VecDeque<(usize, PartitionId, Reference)>>,
     found: BTreeMap<PartitionId, Vec<CheckedReference>>,
-    /// Logs in which something else is where a batch should be.
+    /// Logs in which a referenced batch is missing.
     damaged: BTreeSet<PartitionId>,
 }
 
-/// What a log's plan is told.
+/// The checked references of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct LogReferences {
     pub(crate) blocks: Vec<CheckedReference>,
@@ -57,8 +58,8 @@ pub(crate) struct LogReferences {
 }
 
 impl References {
-    /// Looks at the next reference, and shortens the tail to the turns that are whole. `true` when
-    /// there is none left.
+    /// Checks the next reference and truncates the tail to the complete turns. Returns `true` if
+    /// none is left.
     pub(crate) fn step(
         &mut self,
         script: &mut Script,
@@ -94,7 +95,7 @@ impl References {
         Ok(false)
     }
 
-    /// The segments that hold what was found, and their folders.
+    /// Returns the segments that contain the referenced batches, and their directories.
     pub(crate) fn files(&self) -> SyncSet {
         let (mut files, mut folders) = (BTreeSet::new(), BTreeSet::new());
         for (id, blocks) in &self.found {
@@ -107,21 +108,21 @@ impl References {
         SyncSet { files: files.into_iter().collect(), folders: folders.into_iter().collect() }
     }
 
-    /// What was found of a log.
+    /// Removes and returns the results for one log.
     pub(crate) fn take(&mut self, id: PartitionId) -> LogReferences {
         let blocks = self.found.remove(&id).unwrap_or_default();
         LogReferences { blocks, damaged: self.damaged.contains(&id) }
     }
 }
 
-/// Below which offset a log's batches need not be where they were written.
+/// Returns the offset below which a log's batches may have been cleaned or deleted.
 fn outlived_to(
     script: &mut Script,
     folder: &str,
     id: PartitionId,
     tail: &[Frame],
 ) -> Result<Offset, Stop> {
-    /// More than a file of one offset has.
+    /// Upper bound on the size of an offset file.
     const BYTES_MAX: u32 = 64;
     let cleaned = script.read(&files::in_folder(folder, files::CLEANED_TO), 0, BYTES_MAX)?;
     let starts = tail.iter().flat_map(|frame| &frame.entries).filter_map(|entry| match entry {
@@ -131,7 +132,7 @@ fn outlived_to(
     Ok(starts.fold(files::parse_one_offset(&cleaned).unwrap_or(0), Offset::max))
 }
 
-/// The references to logs that are still there at the tail's end, above what the checkpoint knows.
+/// Returns the references above the checkpoint, for logs that still exist at the end of the tail.
 fn places(tail: &[Frame], checkpoint: Option<&Image>) -> VecDeque<(usize, PartitionId, Reference)> {
     let mut ends: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     for log in checkpoint.iter().flat_map(|image| &image.logs) {
@@ -159,7 +160,7 @@ fn places(tail: &[Frame], checkpoint: Option<&Image>) -> VecDeque<(usize, Partit
         let owner = owners.get(&topic);
         let known = match (ends.get(id), checkpoint) {
             (Some(end), _) => at.base_offset >= *end,
-            // Created since.
+            // The log was created after the checkpoint.
             (None, Some(_)) => owner.is_some(),
             (None, None) => true,
         };
@@ -173,8 +174,8 @@ fn places(tail: &[Frame], checkpoint: Option<&Image>) -> VecDeque<(usize, Partit
         .collect()
 }
 
-/// Removes what is in the folder of a log that was created since the checkpoint, but for its segments.
-/// The rest may be of a deleted log of that name, and is written again.
+/// Removes everything except the segments from the directory of a log created after the checkpoint.
+/// The other files may belong to a deleted log with the same name, and are rewritten.
 pub(crate) fn keep_segments(
     script: &mut Script,
     folder: &str,
@@ -189,7 +190,7 @@ pub(crate) fn keep_segments(
     Ok(())
 }
 
-/// The batch that is to be there, if it is.
+/// Returns the batch in `bytes` if it matches the reference.
 fn batch_at(mut bytes: Bytes, at: &Reference) -> Option<BatchSummary> {
     let block = Block::split_from(&mut bytes).ok()?;
     let is_it = block.header.base_offset == at.base_offset
@@ -198,26 +199,26 @@ fn batch_at(mut bytes: Bytes, at: &Reference) -> Option<BatchSummary> {
     is_it.then(|| BatchSummary::from(&block))
 }
 
-/// One batch behind what the checkpoint says of a log.
+/// A batch after the end of a log's checkpoint entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Behind {
     location: Location,
     size: u64,
     end: Offset,
     summary: Option<BatchSummary>,
-    /// To be written there again; empty for one that the journal refers to.
+    /// The bytes to rewrite. Empty for a batch that the journal only references.
     bytes: Vec<Bytes>,
 }
 
-/// What lies in a log's files behind what the checkpoint says, up to the last batch that the journal
-/// refers to.
+/// The batches in a log's files after the end of its checkpoint entry, up to the last referenced
+/// batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Stretch {
     blocks: Vec<Behind>,
 }
 
 impl Stretch {
-    /// Of a log that the checkpoint knows; `None` when the batches do not follow one another.
+    /// Builds the suffix after `image`. Returns `None` if the batches are not contiguous.
     pub(crate) fn of(
         image: &LogImage,
         entries: &[Entry],
@@ -263,12 +264,12 @@ impl Stretch {
         self.blocks.is_empty()
     }
 
-    /// Offset behind the last batch.
+    /// Returns the offset after the last batch.
     pub(crate) fn end(&self) -> Option<Offset> {
         self.blocks.last().map(|block| block.end)
     }
 
-    /// Adds the segments that the checkpoint does not know.
+    /// Appends the segments that the checkpoint does not include.
     pub(crate) fn extend(&self, segments: &mut Vec<SegmentImage>) {
         for block in &self.blocks {
             if segments.last().is_none_or(|last| last.base < block.location.segment) {
@@ -277,13 +278,13 @@ impl Stretch {
         }
     }
 
-    /// Bytes of a segment, of which the checkpoint knows `known`.
+    /// Returns the size of a segment whose checkpointed size is `known`.
     pub(crate) fn size_of(&self, segment: Offset, known: u64) -> u64 {
         let ends = self.blocks.iter().filter(|block| block.location.segment == segment);
         ends.map(|block| block.location.position.saturating_add(block.size)).max().unwrap_or(known)
     }
 
-    /// Writes again what the journal holds of it.
+    /// Rewrites the batches that are stored in the journal.
     pub(crate) fn write(
         &self,
         script: &mut Script,
@@ -306,12 +307,12 @@ impl Stretch {
         Ok(())
     }
 
-    /// The segment of the first batch that the journal refers to.
+    /// Returns the segment of the first referenced batch.
     pub(crate) fn first_referred(&self) -> Option<Offset> {
         self.blocks.iter().find(|block| block.bytes.is_empty()).map(|block| block.location.segment)
     }
 
-    /// The batches in order, each with its segment and its size.
+    /// Returns the batches in order, each with its segment and size.
     pub(crate) fn batches(&self) -> impl Iterator<Item = (Offset, u64, &BatchSummary)> {
         let whole = self.blocks.iter().filter_map(|block| Some((block, block.summary.as_ref()?)));
         whole.map(|(block, summary)| (block.location.segment, block.size, summary))

@@ -1,9 +1,9 @@
-//! Straight-line code over asynchronous files, without async.
+//! Resumable steps: sequential code over asynchronous file operations, without `async`.
 //!
-//! A step is a function that asks for file operations one after the other. When an answer is not
-//! there yet it stops; once the answer has come the step runs again from its beginning and finds
-//! the answers so far. So a step changes nothing but its return value, and asks the same questions
-//! in the same order.
+//! A step is a function that requests file operations one at a time. It suspends when a result is
+//! not available yet. Once the result arrives, the step is rerun from the beginning and gets the
+//! recorded results. A step must therefore have no side effects, and must request the same
+//! operations in the same order.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,20 +12,20 @@ use bytes::Bytes;
 
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
 
-/// Why a step stopped.
+/// The reason why a step did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// The answer to this operation is wanted.
+    /// The step needs the result of this operation.
     Ask(FileOp),
-    /// [`Store::judge_logs`](crate::store::Store::judge_logs) is waited for.
+    /// Recovery is waiting for [`Store::judge_logs`](crate::store::Store::judge_logs).
     Judgement,
     /// This operation failed.
     Failed(FileOp, FileError),
-    /// Durable bytes are not what was written; why, for people.
+    /// Durable data is corrupt. Holds the error message.
     Damaged(String),
 }
 
-/// The answers to a step's operations so far.
+/// The recorded results of the current step's operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Script {
     answers: Vec<FileResult>,
@@ -33,12 +33,12 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// Adds the answer to the operation the last run stopped at.
+    /// Records the result of the operation at which the step suspended.
     pub(crate) fn answer(&mut self, result: FileResult) {
         self.answers.push(result);
     }
 
-    /// Runs a step; its answers are dropped when it ends.
+    /// Runs a step. The recorded results are dropped unless it suspends on an operation.
     pub(crate) fn run<T>(
         &mut self,
         step: impl FnOnce(&mut Self) -> Result<T, Stop>,
@@ -51,7 +51,7 @@ impl Script {
         result
     }
 
-    /// The result of an operation.
+    /// Returns the recorded result of an operation, or suspends the step to perform it.
     pub(crate) fn ask(&mut self, op: FileOp) -> Result<FileOutcome, Stop> {
         let answer = self.answers.get(self.asked).cloned();
         self.asked += 1;
@@ -62,7 +62,7 @@ impl Script {
         }
     }
 
-    /// The names in a folder.
+    /// Lists a directory.
     pub(crate) fn list(&mut self, folder: &str) -> Result<Vec<String>, Stop> {
         match self.ask(FileOp::List { folder: FilePath::from(folder) })? {
             FileOutcome::Names(names) => Ok(names),
@@ -70,7 +70,7 @@ impl Script {
         }
     }
 
-    /// The length of a file; `None` when absent.
+    /// Returns the length of a file, or `None` if it does not exist.
     pub(crate) fn length(&mut self, path: &FilePath) -> Result<Option<u64>, Stop> {
         match self.ask(FileOp::Length { path: path.clone() })? {
             FileOutcome::Length(length) => Ok(length),
@@ -78,7 +78,7 @@ impl Script {
         }
     }
 
-    /// Bytes of a file; none when it is absent.
+    /// Reads from a file. Returns no bytes if it does not exist.
     pub(crate) fn read(
         &mut self,
         path: &FilePath,
@@ -92,7 +92,7 @@ impl Script {
         }
     }
 
-    /// The whole of a small file; `None` when absent or longer than `limit` bytes.
+    /// Reads a small file in full. Returns `None` if it does not exist or is longer than `limit`.
     pub(crate) fn read_all(&mut self, path: &FilePath, limit: u32) -> Result<Option<Bytes>, Stop> {
         match self.length(path)? {
             Some(length) if length <= u64::from(limit) => {

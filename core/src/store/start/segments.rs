@@ -1,4 +1,4 @@
-//! A log's segments as an image describes them: which of them count, and their files cut back to it.
+//! Loads a log's segments from its checkpoint entry and truncates their files to match it.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -18,9 +18,9 @@ use crate::store::log::boundaries::Boundaries;
 use crate::store::log::segment::Segment;
 use crate::types::Offset;
 
-/// The segments of an image that are not wholly below the log's start, or hold what the journal refers
-/// to;
-/// the files of the others may be gone already. When all are, an empty one where the records end.
+/// Returns the segments of an image that are not entirely below the log start offset, or that
+/// contain referenced batches. The files of the others may already be deleted. If no segment
+/// remains, returns an empty one at the log end offset.
 pub(super) fn live_segments(
     image: &LogImage,
     stretch: &Stretch,
@@ -36,8 +36,8 @@ pub(super) fn live_segments(
     segments[below..].to_vec()
 }
 
-/// Puts a damaged log's segments to where the checkpoint says they end, so that the journal's tail
-/// goes behind them and is kept.
+/// Resets a corrupt log's segments to their checkpointed sizes, so that the journal's tail is
+/// appended after them and preserved.
 pub(super) fn restore(log: &mut Log, image: &LogImage, sizes: &[u64]) {
     log.segments = image
         .segments
@@ -57,16 +57,16 @@ pub(super) fn restore(log: &mut Log, image: &LogImage, sizes: &[u64]) {
     log.durable.snapshot = None;
 }
 
-/// The files that a cleaning wrote: one takes its place when the checkpoint knows of it, else it
-/// goes. Returns the names that are there then.
+/// Completes an interrupted cleaning run: renames each `.cleaned` file into place if the checkpoint
+/// includes it, and removes it otherwise. Returns the resulting file names.
 pub(super) fn end_cleaning(
     script: &mut Script,
     folder: &str,
     images: &[SegmentImage],
 ) -> Result<BTreeSet<String>, Stop> {
     let names = script.list(folder)?;
-    // A process that died may have renamed them, and not have synced their names. From here on no
-    // checkpoint speaks of the cleaning.
+    // A crashed process may have renamed the files without syncing the directory. Sync it now,
+    // because later checkpoints do not record the cleaning run.
     let replaced = images.iter().any(|image| image.cleaned);
     let mut found = false;
     for (kind, offset) in names.iter().filter_map(|name| Kind::parse_cleaned(name)) {
@@ -87,19 +87,19 @@ pub(super) fn end_cleaning(
     Ok(names.into_iter().collect())
 }
 
-/// What was read of a segment.
+/// The result of loading a segment.
 pub(super) struct LoadedSegment {
     pub(super) segment: Segment,
-    /// Length of the file before it was cut.
+    /// Length of the file before truncation.
     pub(super) length: u64,
-    /// Whether its offset and time indexes are what the image says.
+    /// Whether the offset and time indexes match the image.
     pub(super) indexed: bool,
-    /// Whether its transaction index is.
+    /// Whether the transaction index matches the image.
     pub(super) txn_good: bool,
 }
 
-/// Reads one segment's indexes and cuts its files: these to what the checkpoint says, the batches to
-/// `kept` bytes.
+/// Reads one segment's indexes and truncates its files: the indexes to their checkpointed lengths,
+/// and the `.log` file to `kept` bytes.
 pub(super) fn load_segment(
     script: &mut Script,
     folder: &str,
@@ -117,7 +117,7 @@ pub(super) fn load_segment(
         let path = kind.path(folder, image.base);
         let mut bytes = Bytes::new();
         if names.contains(path.name()) {
-            // A byte more, to see whether there is one.
+            // Read one extra byte to detect a file that is too long.
             bytes = script.read(&path, 0, file.length.saturating_add(1))?;
         }
         let good = file.matching(&bytes).map(|good| bytes.slice_ref(good));

@@ -1,9 +1,9 @@
-//! Folders in the data directory that neither a checkpoint nor the journal speaks of: somebody put
-//! them there, or a loss of power took the turn that created their log.
+//! Handles partition directories that neither a checkpoint nor the journal mentions. They were
+//! either copied in, or a power loss lost the turn that created their log.
 //!
-//! Rule: nothing in them is ever removed. They stay where they are until a topic of that name is
-//! created. Then they move aside, durably, before the turn that creates its log: what a start finds
-//! under the name of a log that the journal creates is that log's.
+//! Nothing in them is ever removed. They stay in place until a topic with the same name is created,
+//! and are then durably renamed before the turn that creates the new log. Recovery can therefore
+//! assume that the directory of a log created in the journal belongs to that log.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -19,34 +19,37 @@ use crate::store::files;
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicPartition};
 
-/// Behind the names of folders that moved aside, as Apache Kafka's.
+/// Suffix of directories that were moved aside, as in Apache Kafka.
 const ASIDE: &str = "-stray";
 
-/// Those that there are.
+/// The unknown directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Strangers {
-    /// Folders whose logs the metadata has to tell first, and what is in them by their own words.
+    /// Directories that must still be checked against the metadata, each with the log that its
+    /// `partition.metadata` names.
     pub(crate) unjudged: BTreeMap<String, Option<PartitionId>>,
     folders: BTreeSet<String>,
-    /// Those in whose place the metadata wants a log, which a loss of power took.
+    /// Directories to be replaced by a log that is in the metadata, but whose creation a power loss
+    /// lost.
     owed: BTreeSet<String>,
-    /// What the turns promised that the start has read.
+    /// The durability of the turns that recovery read.
     pub(super) durability: Durability,
-    /// The one that moves aside.
+    /// The directory that is being moved aside.
     moving: Option<String>,
 }
 
 impl Strangers {
-    /// By which rules the next start is to judge folders that no checkpoint speaks of. As long as one
-    /// is owed they stay those of this start: it may be the next that makes room for the log.
+    /// Returns the durability to record in the checkpoint, which determines how the next recovery
+    /// treats unknown directories. While one still has to be replaced, this recovery's value is
+    /// kept, because the replacement may only happen after the next restart.
     pub(crate) fn durability_to_come(&self, turns: Durability) -> Durability {
         if self.owed.is_empty() { turns } else { self.durability }
     }
 }
 
 impl Store {
-    /// Says which of the logs are ours that only their files speak of ([`StoreEvent::LogsUnjudged`]). The
-    /// files of the others are not touched.
+    /// Responds to [`StoreEvent::LogsUnjudged`] with which of the logs known only from their files
+    /// belong to this broker. The files of the others are left unchanged.
     pub fn judge_logs(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
         if let Phase::Recovering(recovery) = &mut self.phase {
             recovery.judge(is_ours);
@@ -54,18 +57,20 @@ impl Store {
         }
     }
 
-    /// The metadata was read. Of the logs that only their files speak of those that `is_ours` go on;
-    /// the others are let go of, and their files stay as they are. To be called before the first
-    /// checkpoint, which speaks of all logs there are.
+    /// Resolves the unknown directories once the metadata has been read. Logs for which `is_ours`
+    /// returns true are kept. The others are released and their files left unchanged. Call this
+    /// before the first checkpoint, which lists all logs.
     pub fn judge_strangers(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
         for (folder, id) in core::mem::take(&mut self.strangers.unjudged) {
             match id.filter(|id| is_ours(*id)) {
                 Some(id) if self.holds(id) => {}
                 Some(id) if self.strangers.durability == Durability::Fsync => {
-                    // Turns are not lost: an earlier start found the log damaged, and no checkpoint
-                    // speaks of such a one.
+                    // With fsync no turn is lost, so an earlier recovery found the log corrupt and
+                    // left it out of the checkpoint.
                     self.logs.damaged.insert(id);
-                    let reason = format!("{folder}: not served, its log was found damaged");
+                    let reason = format!(
+                        "{folder}: the log is offline because an earlier startup found it corrupt"
+                    );
                     self.out.events.push_back(StoreEvent::Fault(reason));
                 }
                 _ => {
@@ -86,8 +91,8 @@ impl Store {
         self.logs.remove(id);
     }
 
-    /// Whether a new log may have its folder. When a stranger has that name it begins to move aside,
-    /// and the caller is to ask again.
+    /// Returns whether a new log can use its directory name. If an unknown directory has that name,
+    /// begins moving it aside, and the caller must try again later.
     pub fn make_room(&mut self, id: PartitionId, topic: &TopicPartition) -> bool {
         let folder = files::folder(topic);
         if !self.strangers.folders.contains(&folder) {
@@ -102,10 +107,11 @@ impl Store {
         false
     }
 
-    /// A folder has its new name, or that is durable.
+    /// Handles the result of the rename, or of the sync that follows it.
     pub(crate) fn set_aside_done(&mut self, now: Timestamp, is_sync: bool, result: &FileResult) {
         match *result {
-            // Somebody took it away while the broker ran.
+            // `NotFound` means that the directory was removed externally while the broker was
+            // running.
             Ok(_) | Err(FileError::NotFound) if !is_sync => {
                 let folder = FilePath::from("");
                 self.emit(Purpose::SetAsideSync, FileOp::SyncFolder { folder });
@@ -118,7 +124,7 @@ impl Store {
                 }
             }
             Err(error) if is_sync => {
-                self.fault(format!("a sync failed after a folder had moved aside: {error}"));
+                self.fault(format!("sync failed after moving an unknown directory aside: {error}"));
             }
             Err(error) => {
                 self.strangers.moving = None;
@@ -128,7 +134,7 @@ impl Store {
     }
 }
 
-/// What a start found of folders that nothing speaks of, but for those that go or are created anew.
+/// Returns the unknown directories, excluding those that are being removed or recreated.
 pub(crate) fn unjudged(
     unknown: Vec<(TopicPartition, Option<PartitionId>)>,
     is_explained: impl Fn(&str) -> bool,

@@ -1,4 +1,4 @@
-//! What a checkpoint costs, and what may happen while it is under way.
+//! Tests the I/O cost of a checkpoint, and concurrent changes and failures during one.
 
 use alloc::format;
 
@@ -9,7 +9,7 @@ use crate::types::TopicPartition;
 
 const LOGS: u64 = 500;
 
-/// Room for turns of that many logs.
+/// A journal large enough for the turns of that many logs.
 const ROOMY: StoreConfig =
     StoreConfig { journal_bytes: 1 << 20, sync_files_max: 100_000, ..CONFIG };
 
@@ -35,7 +35,7 @@ fn append_to_all(world: &mut World) {
 }
 
 #[test]
-fn however_many_logs_changed_they_are_synced_at_once() {
+fn all_dirty_logs_are_synced_in_one_operation() {
     let mut world = world_with_logs();
     for _ in 0..3 {
         append_to_all(&mut world);
@@ -57,7 +57,7 @@ fn however_many_logs_changed_they_are_synced_at_once() {
 }
 
 #[test]
-fn very_many_files_are_synced_in_pieces() {
+fn large_checkpoint_is_synced_in_several_operations() {
     let mut world = world_with_logs_and(StoreConfig { sync_files_max: 200, ..ROOMY });
     append_to_all(&mut world);
     world.synced.clear();
@@ -78,17 +78,17 @@ fn very_many_files_are_synced_in_pieces() {
 }
 
 #[test]
-fn a_checkpoint_of_many_logs_goes_in_small_steps() {
+fn checkpoint_of_many_logs_limits_operations_in_flight() {
     let mut world = world_with_logs();
     append_to_all(&mut world);
     world.ops_at_once = 0;
     world.pass(2000);
     world.settle();
-    assert!((1..200).contains(&world.ops_at_once), "{} at once", world.ops_at_once);
+    assert!((1..200).contains(&world.ops_at_once), "{} operations at once", world.ops_at_once);
 }
 
 #[test]
-fn what_a_log_did_not_change_is_not_written_again() {
+fn checkpoint_syncs_only_changed_files() {
     let mut world = world_with_logs();
     world.pass(2000);
     world.settle();
@@ -102,19 +102,19 @@ fn what_a_log_did_not_change_is_not_written_again() {
     assert_eq!(names, ["t7-0/00000000000000000000.log", "t7-0/00000000000000000002.snapshot"]);
 }
 
-/// Starts a checkpoint of all logs and lets it do so many operations.
+/// Begins a checkpoint of all logs and performs `steps` of its operations.
 fn in_the_middle(steps: usize) -> World {
     let mut world = world_with_logs();
     append_to_all(&mut world);
     world.pass(2000);
     for _ in 0..steps {
-        assert!(world.step(1, None), "it is under way for longer");
+        assert!(world.step(1, None), "the checkpoint is still in progress");
     }
     world
 }
 
 #[test]
-fn turns_over_logs_on_both_sides_of_a_checkpoint_are_whole_after_a_crash() {
+fn multi_log_turns_during_checkpoint_are_atomic_after_crash() {
     for steps in [0, 3, 300, 900] {
         let mut world = in_the_middle(steps);
         for round in 0..20 {
@@ -133,7 +133,7 @@ fn turns_over_logs_on_both_sides_of_a_checkpoint_are_whole_after_a_crash() {
 }
 
 #[test]
-fn logs_deleted_and_made_anew_while_a_checkpoint_is_under_way_stay_so() {
+fn logs_deleted_and_recreated_during_checkpoint_survive_crash() {
     for (steps, random) in [(0, 1), (5, 2), (300, 3), (900, 4), (1200, 5)] {
         let mut world = in_the_middle(steps);
         for number in [0, LOGS / 2, LOGS - 1] {
@@ -161,7 +161,7 @@ fn logs_deleted_and_made_anew_while_a_checkpoint_is_under_way_stay_so() {
 }
 
 #[test]
-fn a_failed_write_of_a_checkpoint_is_made_good_by_the_next_one() {
+fn failed_checkpoint_write_is_repaired_by_next_checkpoint() {
     for steps in [1, 70, 501, 800] {
         let mut world = in_the_middle(steps);
         world.step(1, Some(FileError::NoSpace));
@@ -176,14 +176,18 @@ fn a_failed_write_of_a_checkpoint_is_made_good_by_the_next_one() {
         assert!(world.stopped);
         world.crash(5);
         world.recover();
-        assert!(world.recovered.iter().all(|log| log.tail.is_empty()), "all is in the checkpoint");
+        assert!(
+            world.recovered.iter().all(|log| log.tail.is_empty()),
+            "the checkpoint covers every turn"
+        );
     }
 }
 
-/// Removal, write with sync, twice; two renames, sync of the folder. Of a write that is synced the
-/// system does not say which of both failed; once one file has its name no other try may follow.
+/// The operations are: a removal and a synced write for each file, two renames, and a directory
+/// sync. A synced write does not report which part failed, and no retry is allowed after the first
+/// rename.
 #[test]
-fn what_fails_while_the_checkpoint_files_are_put_in_place_ends_appending_where_a_sync_may_have() {
+fn checkpoint_file_errors_are_fatal_unless_retry_is_safe() {
     let of_sync = [false, true, false, true, false, true, true];
     let of_space = [false, false, false, false, false, true, true];
     for (error, table) in [(FileError::Io, of_sync), (FileError::NoSpace, of_space)] {
@@ -202,10 +206,10 @@ fn what_fails_while_the_checkpoint_files_are_put_in_place_ends_appending_where_a
 }
 
 #[test]
-fn a_failed_sync_of_a_checkpoint_ends_all_appending_until_a_restart() {
+fn failed_checkpoint_sync_rejects_appends_until_restart() {
     let mut world = in_the_middle(0);
     while world.step(0, None) || world.step(1, None) {}
-    assert!(world.step(2, Some(FileError::Io)), "the sync of all");
+    assert!(world.step(2, Some(FileError::Io)), "the sync of all logs is in flight");
     assert_eq!(world.faults.len(), 1, "{:?}", world.faults);
     world.append(World::id(1), 1, b"c");
     world.settle();

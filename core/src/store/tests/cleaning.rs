@@ -1,4 +1,4 @@
-//! What may fail while a cleaning puts its files in place of others.
+//! Tests I/O failures while log cleaning replaces segment files.
 
 use alloc::vec::Vec;
 
@@ -9,7 +9,7 @@ use crate::types::PartitionId;
 
 const BATCHES: usize = 60;
 
-/// Sixty batches in several segments, all written, and their cleaning begun.
+/// Builds a log of sixty written batches in several segments and begins cleaning it.
 fn cleaning() -> (World, PartitionId) {
     let mut world = World::new(StoreConfig { cache_bytes: 0, ..CONFIG });
     let id = world.create(1, "t");
@@ -25,13 +25,13 @@ fn cleaning() -> (World, PartitionId) {
     (world, id)
 }
 
-/// What an operation is to the cleaning.
+/// The role of a file operation in the cleaning run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Work on files that nothing speaks of yet.
+    /// A write to a `.cleaned` file that nothing references yet.
     Aside,
     Rename,
-    /// The sync of the folder that makes the renames last.
+    /// The directory sync that makes the renames durable.
     SyncOfRenames,
     Other,
 }
@@ -46,7 +46,7 @@ fn step_of(op: &FileOp, renamed: bool) -> Step {
     }
 }
 
-/// Performs a cleaning and lets its operation number `failing` fail; what that was.
+/// Runs the cleaning and fails its operation number `failing`. Returns that operation's role.
 fn fail(world: &mut World, failing: usize) -> Option<Step> {
     let mut renamed = false;
     for at in 0.. {
@@ -62,7 +62,7 @@ fn fail(world: &mut World, failing: usize) -> Option<Step> {
 }
 
 #[test]
-fn a_failed_rename_of_a_cleaning_is_tried_again_and_a_failed_sync_of_them_ends_appending() {
+fn failed_cleaning_rename_is_retried_and_failed_sync_is_fatal() {
     let mut seen = Vec::new();
     for failing in 0.. {
         let (mut world, id) = cleaning();
@@ -75,10 +75,16 @@ fn a_failed_rename_of_a_cleaning_is_tried_again_and_a_failed_sync_of_them_ends_a
         let (installed, done) = world.cleanings;
         match step {
             Step::Aside => {
-                assert_eq!((world.faults.len(), installed, done), (0, 0, 0), "it is abandoned");
+                assert_eq!(
+                    (world.faults.len(), installed, done),
+                    (0, 0, 0),
+                    "the cleaning run is abandoned"
+                );
             }
             Step::Rename => assert_eq!((world.faults.len(), installed, done), (0, 1, 1)),
-            Step::SyncOfRenames => assert_eq!(world.faults.len(), 1, "the renames may be lost"),
+            Step::SyncOfRenames => {
+                assert_eq!(world.faults.len(), 1, "a failed sync of the renames is fatal")
+            }
             Step::Other => {}
         }
         assert_eq!(world.read_all(id).unwrap().len(), BATCHES, "{step:?} {failing}");

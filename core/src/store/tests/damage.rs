@@ -1,4 +1,4 @@
-//! Bytes that were durable and are not what was written: found, and never served.
+//! Tests that corruption of durable data is detected and never served.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use crate::store::files::{CLEANED_TO, JOURNAL, LEADER_EPOCHS, one_offset};
 use crate::store::{Durability, StorageError, StoreConfig};
 use crate::types::PartitionId;
 
-/// Sixty batches in several segments, all in a checkpoint.
+/// Builds a stopped store with sixty checkpointed batches in several segments.
 fn stopped(cache_bytes: u64) -> (World, PartitionId) {
     let mut world = World::new(StoreConfig { cache_bytes, ..CONFIG });
     let id = world.create(1, "t");
@@ -25,7 +25,7 @@ fn stopped(cache_bytes: u64) -> (World, PartitionId) {
     (world, id)
 }
 
-/// The same, and 40 more batches behind a checkpoint: their segments are not synced.
+/// Like `stopped`, plus 40 batches after the checkpoint whose segments are not synced.
 fn written_on() -> (World, PartitionId) {
     let (mut world, id) = stopped(0);
     world.begin_life();
@@ -48,7 +48,7 @@ fn segments(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn a_missing_short_or_damaged_snapshot_means_reading_the_log() {
+fn empty_short_or_corrupt_snapshot_causes_full_log_scan() {
     let damages: [fn(&mut Vec<u8>); 3] = [Vec::clear, |b| b.truncate(5), |b| b[3] ^= 1];
     for damage in damages {
         let (mut world, id) = stopped(0);
@@ -64,7 +64,7 @@ fn a_missing_short_or_damaged_snapshot_means_reading_the_log() {
 }
 
 #[test]
-fn a_damaged_index_is_rebuilt_from_the_segment() {
+fn corrupt_index_is_rebuilt_from_segment() {
     for suffix in [".index", ".timeindex"] {
         let (mut world, _) = stopped(0);
         let path = find(&world, suffix);
@@ -72,20 +72,27 @@ fn a_damaged_index_is_rebuilt_from_the_segment() {
         world.disk.damage(&path, |bytes| bytes[1] ^= 1);
         world.begin_life();
         world.recover();
-        assert!(world.recovered[0].snapshot.is_some(), "the snapshot is still good");
-        assert_eq!(world.disk.file(&path), Some(&good[..]), "{suffix} is as it was");
+        assert!(world.recovered[0].snapshot.is_some(), "the snapshot is still valid");
+        assert_eq!(
+            world.disk.file(&path),
+            Some(&good[..]),
+            "{suffix} is rebuilt with the same contents"
+        );
     }
 }
 
 #[test]
-fn a_damaged_checkpoint_file_has_a_copy() {
+fn corrupt_checkpoint_file_falls_back_to_its_copy() {
     for name in ["verdict-checkpoint", "verdict-checkpoint.copy"] {
         for damage in [Vec::clear, |bytes: &mut Vec<u8>| bytes[20] ^= 1] {
             let (mut world, _) = stopped(0);
             world.disk.damage(name, damage);
             world.begin_life();
             while world.disk.file(name).is_some() {
-                assert!(world.step(1, None) || world.step(2, None), "the damaged one goes");
+                assert!(
+                    world.step(1, None) || world.step(2, None),
+                    "recovery removes the corrupt file"
+                );
             }
             world.recover();
             assert!(world.disk.file(name).is_some_and(|bytes| bytes.len() > 20));
@@ -96,7 +103,7 @@ fn a_damaged_checkpoint_file_has_a_copy() {
 }
 
 #[test]
-fn without_a_checkpoint_file_every_log_is_read() {
+fn without_checkpoint_every_log_is_scanned() {
     let (mut world, _) = stopped(0);
     world.lose_checkpoints();
     world.begin_life();
@@ -105,8 +112,8 @@ fn without_a_checkpoint_file_every_log_is_read() {
 }
 
 #[test]
-fn without_a_checkpoint_file_every_log_begins_where_it_did() {
-    // In the middle of a segment, and behind all of them.
+fn without_checkpoint_log_start_offset_is_preserved() {
+    // Start offsets in the middle of a segment and after all segments.
     for start in [20, 60] {
         let mut world = World::new(CONFIG);
         let id = world.create(1, "t");
@@ -127,7 +134,7 @@ fn without_a_checkpoint_file_every_log_begins_where_it_did() {
 }
 
 #[test]
-fn without_a_checkpoint_leader_epochs_are_those_of_the_batches() {
+fn without_checkpoint_leader_epochs_come_from_batches() {
     let (mut world, _) = stopped(0);
     let path = find(&world, LEADER_EPOCHS);
     world.disk.damage(&path, |bytes| *bytes = b"0\n2\n7 0\n9 31\n".to_vec());
@@ -138,7 +145,7 @@ fn without_a_checkpoint_leader_epochs_are_those_of_the_batches() {
 }
 
 #[test]
-fn without_a_checkpoint_a_torn_last_segment_is_cut_but_not_below_a_snapshot() {
+fn without_checkpoint_torn_segment_is_truncated_unless_below_snapshot() {
     for has_snapshots in [true, false] {
         let (mut world, _) = stopped(0);
         world.lose_checkpoints();
@@ -153,7 +160,11 @@ fn without_a_checkpoint_a_torn_last_segment_is_cut_but_not_below_a_snapshot() {
         world.begin_life();
         world.settle();
         if has_snapshots {
-            assert!(world.faults[0].contains("a snapshot of 60"), "{:?}", world.faults);
+            assert!(
+                world.faults[0].contains("a producer snapshot at offset 60"),
+                "{:?}",
+                world.faults
+            );
             assert!(world.recovered.is_empty());
         } else {
             assert!(world.faults.is_empty());
@@ -163,10 +174,11 @@ fn without_a_checkpoint_a_torn_last_segment_is_cut_but_not_below_a_snapshot() {
 }
 
 #[test]
-fn without_a_checkpoint_a_lost_segment_is_refilled_from_the_journal() {
+fn without_checkpoint_lost_segment_is_refilled_from_journal() {
     for left in [0, 100] {
         let (mut world, id) = written_on();
-        // Not synced yet: a crash may take one, or part of it, and leave those behind it.
+        // These segments are not synced, so a crash may lose all or part of one and keep later
+        // ones.
         let logs = segments(&world);
         world.disk.damage(&logs[logs.len() - 2], |bytes| bytes.truncate(left));
         world.lose_checkpoints();
@@ -177,9 +189,9 @@ fn without_a_checkpoint_a_lost_segment_is_refilled_from_the_journal() {
 }
 
 #[test]
-fn without_a_checkpoint_a_segment_lost_where_a_cleaning_had_begun_is_refilled_from_the_journal() {
+fn without_checkpoint_segment_lost_in_cleaned_range_is_refilled_from_journal() {
     let (mut world, id) = written_on();
-    // A cleaning of the whole log said where it was to leave holes, and came no further.
+    // A cleaning run of the whole log recorded its upper bound for gaps and was then interrupted.
     let data = alloc::vec![Bytes::from(one_offset(100))];
     let path = FilePath::from(alloc::format!("t-0/{CLEANED_TO}").as_str());
     let noted = FileOp::Write { path, position: 0, data, sync: true, lane: Lane::Data };
@@ -193,7 +205,7 @@ fn without_a_checkpoint_a_segment_lost_where_a_cleaning_had_begun_is_refilled_fr
     assert_eq!(world.read_all(id).unwrap().len(), 100);
 }
 
-/// Steps until the folder is about to be synced after files went that a cleaning has replaced.
+/// Cleans a log up to the directory sync that follows the removal of the replaced files.
 fn clean_up_to_the_last_sync(world: &mut World, id: PartitionId) {
     world.clean(id);
     let mut removed = false;
@@ -205,19 +217,22 @@ fn clean_up_to_the_last_sync(world: &mut World, id: PartitionId) {
                 _ => {}
             }
         }
-        assert!((0..3).rev().any(|lane| world.step(lane, None)), "the cleaning goes on");
+        assert!(
+            (0..3).rev().any(|lane| world.step(lane, None)),
+            "the cleaning run is still in progress"
+        );
     }
 }
 
 #[test]
-fn without_a_checkpoint_no_file_is_missing_whose_place_a_cleaned_one_was_to_take() {
+fn without_checkpoint_crash_during_cleaning_rename_loses_no_records() {
     let mut served = 0;
     for random in 0..64 {
         let (mut world, id) = stopped(0);
         world.begin_life();
         world.recover();
         clean_up_to_the_last_sync(&mut world, id);
-        // Of the renames and removals that were not synced a crash takes back any.
+        // A crash may undo any of the unsynced renames and removals.
         world.crash(random << 40);
         world.lose_checkpoints();
         world.settle();
@@ -230,7 +245,7 @@ fn without_a_checkpoint_no_file_is_missing_whose_place_a_cleaned_one_was_to_take
 }
 
 #[test]
-fn without_a_checkpoint_a_hole_that_the_journal_cannot_fill_is_not_served() {
+fn without_checkpoint_gap_not_in_journal_takes_log_offline() {
     for lost in [1, 2] {
         let (mut world, id) = stopped(0);
         let logs = segments(&world);
@@ -245,8 +260,8 @@ fn without_a_checkpoint_a_hole_that_the_journal_cannot_fill_is_not_served() {
 }
 
 #[test]
-fn rot_in_a_segment_is_an_error_and_never_an_answer() {
-    // In a record, and in the base offset, which is not in the CRC.
+fn segment_corruption_fails_the_read() {
+    // Flip bits in a record, and in the base offset, which the CRC does not cover.
     for (at, bit) in [(100, 1), (7, 1), (6, 0x80), (0, 0x80)] {
         let (mut world, id) = stopped(0);
         let path = find(&world, ".log");
@@ -258,7 +273,7 @@ fn rot_in_a_segment_is_an_error_and_never_an_answer() {
 }
 
 #[test]
-fn a_segment_that_lost_durable_bytes_takes_its_log_offline() {
+fn segment_missing_durable_bytes_takes_log_offline() {
     let (mut world, id) = stopped(0);
     let path = find(&world, ".log");
     world.disk.damage(&path, |bytes| bytes.truncate(200));
@@ -272,11 +287,11 @@ fn a_segment_that_lost_durable_bytes_takes_its_log_offline() {
 }
 
 #[test]
-fn a_journal_that_lost_turns_before_others_is_not_served() {
+fn recovery_fails_if_journal_is_missing_earlier_turns() {
     let mut world = World::new(CONFIG);
     let id = world.create(1, "t");
     world.settle();
-    // Fills the first file and goes on in the second, without a checkpoint between.
+    // Fill the first file and continue in the second, without a checkpoint in between.
     for _ in 0..20 {
         world.append(id, 1, &[1; 500]);
         world.flush();
@@ -288,11 +303,11 @@ fn a_journal_that_lost_turns_before_others_is_not_served() {
     world.begin_life();
     world.settle();
     assert!(!world.ready);
-    assert!(world.faults[0].contains("the journal lacks turns"), "{:?}", world.faults);
+    assert!(world.faults[0].contains("the journal is missing turns"), "{:?}", world.faults);
 }
 
 #[test]
-fn a_torn_turn_that_a_start_dropped_stays_away_when_its_bytes_are_whole_again() {
+fn torn_turn_dropped_by_recovery_is_never_replayed_later() {
     for durability in [Durability::Fsync, Durability::Os] {
         let mut world = World::new(StoreConfig { durability, ..CONFIG });
         let id = world.create(1, "t");
@@ -302,10 +317,10 @@ fn a_torn_turn_that_a_start_dropped_stays_away_when_its_bytes_are_whole_again() 
         while world.step(0, None) {}
         let holds = |bytes: &[u8]| bytes.windows(500).position(|part| part == [7; 500]);
         let held = |name: &&str| world.disk.file(name).is_some_and(|bytes| holds(bytes).is_some());
-        let journal = JOURNAL.into_iter().find(held).expect("it was written");
+        let journal = JOURNAL.into_iter().find(held).expect("the turn is in a journal file");
         let at = holds(world.disk.file(journal).unwrap()).unwrap();
         for _ in 0..2 {
-            // Its missing part is gone for one start, and there for the next.
+            // The frame is invalid for the first recovery and valid again for the second.
             world.disk.damage(journal, |bytes| bytes[at] ^= 1);
             world.begin_life();
             world.settle();
@@ -316,7 +331,7 @@ fn a_torn_turn_that_a_start_dropped_stays_away_when_its_bytes_are_whole_again() 
 }
 
 #[test]
-fn a_log_whose_creation_was_lost_is_made_anew_also_after_a_start_that_did_not_get_to_it() {
+fn log_with_lost_creation_is_not_reported_corrupt_after_repeated_restarts() {
     let mut world = World::new(StoreConfig { durability: Durability::Os, ..CONFIG });
     world.create(1, "t");
     world.settle();
@@ -325,14 +340,14 @@ fn a_log_whose_creation_was_lost_is_made_anew_also_after_a_start_that_did_not_ge
     while world.step(0, None) || world.step(1, None) {}
     let holds = |bytes: &[u8]| bytes.windows(4).position(|part| part == b"lost");
     let held = |name: &&str| world.disk.file(name).is_some_and(|bytes| holds(bytes).is_some());
-    let journal = JOURNAL.into_iter().find(held).expect("its creation was written");
+    let journal = JOURNAL.into_iter().find(held).expect("the creation is in a journal file");
     world.disk.damage(journal, |bytes| {
-        let at = holds(bytes).expect("it is there");
+        let at = holds(bytes).expect("the topic name is in the file");
         bytes[at] ^= 1;
     });
     world.config.durability = Durability::Fsync;
     for _ in 0..3 {
-        // Each life ends before anybody makes room for the log.
+        // Each run ends before the unknown directory is moved aside.
         world.begin_life();
         world.settle();
         assert_eq!(world.faults, [""; 0]);
@@ -341,7 +356,7 @@ fn a_log_whose_creation_was_lost_is_made_anew_also_after_a_start_that_did_not_ge
 }
 
 #[test]
-fn a_log_recreated_while_the_deletion_of_its_namesake_had_failed_keeps_its_folder() {
+fn log_recreated_after_failed_deletion_keeps_its_directory() {
     let mut world = World::new(CONFIG);
     let old = world.create(1, "t");
     world.append(old, 1, &[1; 60]);
@@ -352,8 +367,8 @@ fn a_log_recreated_while_the_deletion_of_its_namesake_had_failed_keeps_its_folde
     let new = world.create(2, "t");
     world.append(new, 1, &[2; 60]);
     world.settle();
-    assert!(!world.store.holds(old), "a folder belongs to the newest log of its name");
-    // The node finds the old log no more in its metadata, and deletes it again.
+    assert!(!world.store.holds(old), "a directory belongs to the newest log with its name");
+    // The old log is no longer in the metadata, so the node deletes it again.
     world.store.delete_log(old);
     let _ = world.store.end_turn();
     world.settle();
@@ -369,7 +384,7 @@ fn a_log_recreated_while_the_deletion_of_its_namesake_had_failed_keeps_its_folde
 }
 
 #[test]
-fn without_a_checkpoint_a_file_from_below_the_logs_start_says_nothing_of_its_producers() {
+fn without_checkpoint_segment_below_log_start_is_ignored_for_producer_state() {
     let mut world = World::new(CONFIG);
     let id = world.create(1, "t");
     for _ in 0..60 {
@@ -377,7 +392,7 @@ fn without_a_checkpoint_a_file_from_below_the_logs_start_says_nothing_of_its_pro
         world.settle();
     }
     let path = "t-0/00000000000000000000.log";
-    let old = world.disk.file(path).expect("the first segment").to_vec();
+    let old = world.disk.file(path).expect("the first segment exists").to_vec();
     world.turn(alloc::vec![Change::MoveStart(id, 60)]);
     world.settle();
     world.pass(2000);
@@ -385,7 +400,7 @@ fn without_a_checkpoint_a_file_from_below_the_logs_start_says_nothing_of_its_pro
     world.append(id, 1, &[2; 60]);
     world.settle();
     assert_eq!(world.disk.file(path), None);
-    // Its removal was not durable, and that of the others was.
+    // The removal of this segment was not durable, but that of the others was.
     let (data, lane) = (alloc::vec![old.into()], Lane::Data);
     let write = FileOp::Write { path: path.into(), position: 0, data, sync: true, lane };
     world.disk.perform(&write).expect("written");
@@ -393,13 +408,17 @@ fn without_a_checkpoint_a_file_from_below_the_logs_start_says_nothing_of_its_pro
     world.begin_life();
     world.recover();
     let told = world.recovered[0].tail.iter().map(|batch| batch.header.base_offset);
-    assert_eq!(told.collect::<Vec<_>>(), (40..=60).collect::<Vec<_>>(), "what the journal has");
+    assert_eq!(
+        told.collect::<Vec<_>>(),
+        (40..=60).collect::<Vec<_>>(),
+        "only the journal's batches are reported"
+    );
 }
 
 #[test]
-fn a_frame_behind_one_that_was_lost_does_not_follow_the_next_one_in_its_place() {
+fn stale_frame_after_lost_frame_does_not_follow_its_replacement() {
     let mut world = World::new(CONFIG);
-    // Their turns go to the journal, and nothing else happens.
+    // Write the turn to the journal and perform no other operation.
     let create = |world: &mut World, number, name| {
         world.create(number, name);
         world.flush();
@@ -410,7 +429,7 @@ fn a_frame_behind_one_that_was_lost_does_not_follow_the_next_one_in_its_place() 
     world.disk.damage(JOURNAL[0], |bytes| bytes[..40].fill(0));
     world.begin_life();
     world.settle();
-    assert!(world.recovered.is_empty(), "both are lost");
+    assert!(world.recovered.is_empty(), "both logs are lost");
     create(&mut world, 3, "c");
     world.begin_life();
     world.settle();
@@ -419,7 +438,7 @@ fn a_frame_behind_one_that_was_lost_does_not_follow_the_next_one_in_its_place() 
 }
 
 #[test]
-fn a_damaged_log_that_no_checkpoint_speaks_of_keeps_its_files_over_every_start() {
+fn corrupt_log_without_checkpoint_entry_keeps_files_across_restarts() {
     for durability in [Durability::Fsync, Durability::Os] {
         let mut world = World::new(StoreConfig { durability, ..CONFIG });
         let id = world.create(1, "t");
@@ -436,8 +455,11 @@ fn a_damaged_log_that_no_checkpoint_speaks_of_keeps_its_files_over_every_start()
         for _ in 0..3 {
             world.begin_life();
             world.settle();
-            assert_eq!(world.faults.len(), 1, "{durability:?}: it is not served");
-            assert!(world.disk.file(first).is_some(), "{durability:?}: its records are there");
+            assert_eq!(world.faults.len(), 1, "{durability:?}: the log is offline");
+            assert!(
+                world.disk.file(first).is_some(),
+                "{durability:?}: the segment file still exists"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the storage says that it is busy with.
+//! Tests the store's load indicators.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,8 @@ use crate::store::Load;
 const JOURNAL: usize = 0;
 const DATA: usize = 1;
 
-/// The loads that follow one another while only these lanes work. In the end all do.
+/// Returns the sequence of distinct loads while only these I/O queues make progress. Afterwards all
+/// queues are drained.
 fn loads(lanes: &[usize], appends: usize) -> Vec<Load> {
     let mut world = World::new(CONFIG);
     let id = world.create(1, "t");
@@ -27,24 +28,24 @@ fn loads(lanes: &[usize], appends: usize) -> Vec<Load> {
 }
 
 #[test]
-fn it_is_writing_until_a_turn_is_persisted() {
+fn is_writing_is_set_until_turn_is_persisted() {
     assert_eq!(loads(&[], 1), [Load { is_writing: true, ..Load::default() }]);
 }
 
 #[test]
-fn large_batches_get_half_of_the_room_for_waiting_turns() {
+fn large_batches_may_use_half_of_the_turn_queue() {
     let rooms: Vec<_> = loads(&[], 25).iter().map(|load| load.waiting_room_bytes).collect();
     assert!(matches!(rooms[..], [None, Some(3_000..4_096), .., Some(0)]), "{rooms:?}");
 }
 
 #[test]
-fn it_is_crowded_when_batches_pile_up_in_front_of_their_segments() {
+fn is_crowded_is_set_when_unwritten_batches_accumulate() {
     let free = Load::default();
     assert_eq!(loads(&[JOURNAL], 10), [free, Load { is_crowded: true, ..free }]);
 }
 
 #[test]
-fn a_slow_checkpoint_is_hurried_and_the_journals_end_is_kept_before_turns_have_to_wait() {
+fn slow_checkpoint_reports_pressed_then_full_before_turns_stall() {
     let pressed = Load { is_pressed: true, ..Load::default() };
     let full = Load { is_full: true, ..pressed };
     let stalled = Load { is_writing: true, ..full };

@@ -1,4 +1,4 @@
-//! The storage as a whole, over a disk in memory.
+//! Tests of the whole store on an in-memory disk.
 
 mod checkpoints;
 mod cleaning;

@@ -1,4 +1,4 @@
-//! Large batches in their segments, and what the journal says of them.
+//! Tests direct segment writes of large batches, and the journal's references to them.
 
 use alloc::vec::Vec;
 
@@ -10,7 +10,7 @@ use crate::types::PartitionId;
 
 const LARGE: StoreConfig = StoreConfig { place_bytes_min: 300, ..CONFIG };
 
-/// A log that a durable checkpoint knows.
+/// Creates a log that is included in a durable checkpoint.
 fn known_log(config: StoreConfig) -> (World, PartitionId) {
     let mut world = World::new(config);
     let id = world.create(1, "t");
@@ -21,7 +21,7 @@ fn known_log(config: StoreConfig) -> (World, PartitionId) {
     (world, id)
 }
 
-/// Paths and lengths of the writes in front of the next turn's end, one after the other.
+/// Persists the next turn and returns the path and length of each of its writes, in order.
 fn writes(world: &mut World) -> Vec<(alloc::string::String, usize)> {
     let mut writes = Vec::new();
     world.flush();
@@ -37,7 +37,7 @@ fn writes(world: &mut World) -> Vec<(alloc::string::String, usize)> {
 }
 
 #[test]
-fn a_large_batch_is_written_once_and_the_journal_names_its_place() {
+fn large_batch_is_written_once_and_referenced_by_journal() {
     let (mut world, id) = known_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     let writes = writes(&mut world);
@@ -48,7 +48,7 @@ fn a_large_batch_is_written_once_and_the_journal_names_its_place() {
 }
 
 #[test]
-fn a_small_batch_behind_a_placed_one_is_placed_until_a_checkpoint_has_both() {
+fn small_batches_after_direct_write_are_direct_until_checkpoint() {
     let (mut world, id) = known_log(LARGE);
     for (value, placed) in [(10, false), (1000, true), (10, true)] {
         world.append(id, 1, &alloc::vec![7; value]);
@@ -57,23 +57,23 @@ fn a_small_batch_behind_a_placed_one_is_placed_until_a_checkpoint_has_both() {
     world.pass(2000);
     world.settle();
     world.append(id, 1, &[7; 10]);
-    assert_eq!(writes(&mut world).len(), 1, "the checkpoint has the others");
+    assert_eq!(writes(&mut world).len(), 1, "the checkpoint covers the earlier batches");
 }
 
 #[test]
-fn what_the_log_has_not_written_yet_goes_along() {
+fn direct_write_includes_earlier_unwritten_batches() {
     let (mut world, id) = known_log(LARGE);
     world.append(id, 1, &[7; 100]);
     writes(&mut world);
     world.append(id, 1, &[7; 1000]);
-    assert_eq!(writes(&mut world)[0].1, 178 + 1078, "from the file's start");
+    assert_eq!(writes(&mut world)[0].1, 178 + 1078, "the write begins at the start of the file");
     world.crash(u64::MAX);
     world.recover();
     assert_eq!(world.confirmed[&id].end, 2);
 }
 
 #[test]
-fn a_new_log_needs_no_checkpoint_to_be_placed() {
+fn new_log_allows_direct_writes_without_checkpoint() {
     let mut world = World::new(LARGE);
     let id = world.create(1, "t");
     world.settle();
@@ -83,7 +83,7 @@ fn a_new_log_needs_no_checkpoint_to_be_placed() {
         world.append(id, 1, &alloc::vec![7; value]);
         assert_eq!(writes(&mut world).len(), 2, "{value}");
     }
-    assert_eq!(world.checkpoints, 1, "the one that ended the start");
+    assert_eq!(world.checkpoints, 1, "only the checkpoint that ended recovery");
     for _ in 0..2 {
         world.crash(u64::MAX);
         world.recover();
@@ -92,7 +92,7 @@ fn a_new_log_needs_no_checkpoint_to_be_placed() {
 }
 
 #[test]
-fn a_new_log_with_placed_batches_takes_nothing_from_a_deleted_one_of_its_name() {
+fn recreated_log_with_direct_writes_ignores_files_of_deleted_log() {
     let (mut world, old) = known_log(LARGE);
     for value in [1000, 900, 800, 700] {
         world.append(old, 1, &alloc::vec![7; value]);
@@ -104,7 +104,7 @@ fn a_new_log_with_placed_batches_takes_nothing_from_a_deleted_one_of_its_name() 
     world.settle();
     world.append(id, 1, &[8; 600]);
     writes(&mut world);
-    // What was removed is there again, but for what the new log has written over.
+    // The removed files reappear, except those that the new log has overwritten.
     let left = ["00000000000000000002.log", "00000000000000000001.snapshot", "verdict-log-start"];
     for name in left {
         let path = crate::io::FilePath::from(alloc::format!("t-0/{name}"));
@@ -123,7 +123,7 @@ fn a_new_log_with_placed_batches_takes_nothing_from_a_deleted_one_of_its_name() 
 }
 
 #[test]
-fn a_log_whose_journaled_batches_rolled_a_segment_asks_for_a_checkpoint_first() {
+fn direct_write_after_segment_roll_waits_for_checkpoint() {
     let mut world = World::new(LARGE);
     let id = world.create(1, "t");
     world.settle();
@@ -132,7 +132,7 @@ fn a_log_whose_journaled_batches_rolled_a_segment_asks_for_a_checkpoint_first() 
         writes(&mut world);
     }
     world.append(id, 1, &[7; 600]);
-    assert_eq!(writes(&mut world).len(), 1, "where the last one lies the journal does not say");
+    assert_eq!(writes(&mut world).len(), 1, "recovery could not locate the journaled batches");
     world.settle();
     assert_eq!(world.checkpoints, 2, "a sixteenth of the journal is used");
     world.append(id, 1, &[7; 600]);
@@ -140,7 +140,7 @@ fn a_log_whose_journaled_batches_rolled_a_segment_asks_for_a_checkpoint_first() 
 }
 
 #[test]
-fn a_failed_write_of_a_segment_fails_the_turns_that_wait_for_it() {
+fn failed_direct_write_fails_the_waiting_turns() {
     let (mut world, id) = known_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     world.flush();
@@ -154,22 +154,22 @@ fn a_failed_write_of_a_segment_fails_the_turns_that_wait_for_it() {
 }
 
 #[test]
-fn frames_of_a_failed_write_are_gone_before_their_places_are_written_again() {
+fn failed_frames_are_overwritten_before_segment_position_is_reused() {
     let (mut world, id) = known_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     world.flush();
     world.step(0, None);
     world.step(2, None);
-    // All of it is written, and the disk says it is full.
+    // The write completes, but the disk reports that it is full.
     let Some(FileOp::Write { path, position, data, lane, .. }) = world.next_op(0).cloned() else {
-        panic!("the journal's write is next");
+        panic!("the next operation must be the journal write");
     };
     let sync = true;
     world.disk.perform(&FileOp::Write { path, position, data, sync, lane }).unwrap();
     world.step(0, Some(FileError::NoSpace));
     world.append(id, 1, &[8; 900]);
     world.flush();
-    // The frame that covers it, then the segment, and the machine stops.
+    // Write the empty frame that overwrites it, then the segment, then crash.
     world.step(0, None);
     world.step(0, None);
     world.crash(u64::MAX);
@@ -178,7 +178,7 @@ fn frames_of_a_failed_write_are_gone_before_their_places_are_written_again() {
 }
 
 #[test]
-fn a_start_takes_placed_batches_over_a_rolled_segment_for_what_they_are() {
+fn direct_writes_across_segment_roll_are_recovered() {
     let (mut world, id) = known_log(LARGE);
     for value in [1000, 900, 800, 700] {
         world.append(id, 1, &alloc::vec![7; value]);
@@ -193,7 +193,7 @@ fn a_start_takes_placed_batches_over_a_rolled_segment_for_what_they_are() {
 }
 
 #[test]
-fn a_place_that_lost_its_batch_is_damage_with_fsync_and_the_journals_end_without() {
+fn missing_referenced_batch_is_corruption_only_with_fsync() {
     for durability in [Durability::Fsync, Durability::Os] {
         let (mut world, id) = known_log(StoreConfig { durability, ..LARGE });
         let other = world.create(2, "u");
@@ -206,17 +206,17 @@ fn a_place_that_lost_its_batch_is_damage_with_fsync_and_the_journals_end_without
         world.settle();
         let ends: Vec<_> = world.recovered.iter().map(|log| (log.id, log.log_end)).collect();
         if durability == Durability::Fsync {
-            assert_eq!(ends, [(other, 1)], "the log is not served");
+            assert_eq!(ends, [(other, 1)], "the log is offline");
             assert_eq!(world.faults.len(), 1);
         } else {
-            assert_eq!(ends, [(id, 1), (other, 0)], "turns up to the one that is not whole");
+            assert_eq!(ends, [(id, 1), (other, 0)], "the journal ends at the incomplete turn");
             assert!(world.faults.is_empty());
         }
     }
 }
 
 #[test]
-fn what_an_unsynced_turn_lost_is_no_damage_to_a_broker_that_syncs_by_now() {
+fn lost_unsynced_turn_is_not_corruption_after_switch_to_fsync() {
     let (mut world, id) = known_log(StoreConfig { durability: Durability::Os, ..LARGE });
     let other = world.create(2, "u");
     for (id, value) in [(id, 1000), (id, 800), (other, 10)] {
@@ -229,11 +229,11 @@ fn what_an_unsynced_turn_lost_is_no_damage_to_a_broker_that_syncs_by_now() {
     world.settle();
     assert_eq!(world.faults, Vec::<alloc::string::String>::new());
     let ends: Vec<_> = world.recovered.iter().map(|log| (log.id, log.log_end)).collect();
-    assert_eq!(ends, [(id, 1), (other, 0)], "turns up to the one that is not whole");
+    assert_eq!(ends, [(id, 1), (other, 0)], "the journal ends at the incomplete turn");
 }
 
 #[test]
-fn a_place_in_a_log_that_was_deleted_since_need_not_be_there() {
+fn references_to_deleted_log_are_not_checked() {
     let (mut world, id) = known_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     writes(&mut world);
@@ -245,7 +245,7 @@ fn a_place_in_a_log_that_was_deleted_since_need_not_be_there() {
 }
 
 #[test]
-fn a_turn_with_large_batches_for_two_logs_is_there_whole_or_not_at_all() {
+fn turn_with_direct_writes_to_two_logs_is_atomic() {
     for stop in 0..4 {
         let (mut world, a) = known_log(LARGE);
         let b = world.create(2, "u");
@@ -265,7 +265,7 @@ fn a_turn_with_large_batches_for_two_logs_is_there_whole_or_not_at_all() {
 }
 
 #[test]
-fn without_a_checkpoint_the_journals_batch_counts_and_not_what_a_failed_turn_left_in_its_place() {
+fn without_checkpoint_journal_batch_supersedes_failed_direct_write() {
     let (mut world, id) = known_log(LARGE);
     world.append(id, 3, &[7; 1000]);
     world.flush();
@@ -274,7 +274,7 @@ fn without_a_checkpoint_the_journals_batch_counts_and_not_what_a_failed_turn_lef
     world.step(0, Some(FileError::NoSpace));
     world.append(id, 1, &[8; 10]);
     world.settle();
-    assert_eq!(world.confirmed[&id].end, 1, "it is in the journal");
+    assert_eq!(world.confirmed[&id].end, 1, "the batch is in the journal");
     world.lose_checkpoints();
     world.begin_life();
     world.recover();
@@ -282,10 +282,10 @@ fn without_a_checkpoint_the_journals_batch_counts_and_not_what_a_failed_turn_lef
 }
 
 #[test]
-fn a_checkpoint_without_durability_covers_the_places_that_its_turns_name_in_other_logs() {
+fn os_durability_checkpoint_syncs_referenced_batches_of_other_logs() {
     for random in 0..8 {
         let mut world = World::new(StoreConfig { durability: Durability::Os, ..LARGE });
-        // More than a checkpoint works on at once: the last one is described late.
+        // More logs than a checkpoint processes at once, so the last one is captured late.
         let logs: Vec<_> = (0..18).map(|n| world.create(n, &alloc::format!("t{n}"))).collect();
         world.settle();
         world.pass(2000);
@@ -296,7 +296,7 @@ fn a_checkpoint_without_durability_covers_the_places_that_its_turns_name_in_othe
         world.flush();
         while world.step(0, None) {}
         world.pass(2000);
-        assert!(world.store.checkpoints.current.is_some(), "it has begun");
+        assert!(world.store.checkpoints.current.is_some(), "the checkpoint has begun");
         let (late, unchanged) = (logs[16], logs[17]);
         let small = Change::Append(late, batch_at(1, 1, &[7; 10], 1000));
         let large = Change::Append(unchanged, batch_at(0, 1, &[7; 1000], 1000));
@@ -307,13 +307,16 @@ fn a_checkpoint_without_durability_covers_the_places_that_its_turns_name_in_othe
         world.settle();
         world.crash(random << 60);
         world.recover();
-        assert_eq!(world.confirmed[&late].end, 2, "it was in the checkpoint");
-        assert_eq!(world.confirmed[&unchanged].end, 1, "it is of the same turn");
+        assert_eq!(world.confirmed[&late].end, 2, "the batch is in the checkpoint");
+        assert_eq!(
+            world.confirmed[&unchanged].end, 1,
+            "the other batch of the same turn is recovered too"
+        );
     }
 }
 
 #[test]
-fn what_is_placed_and_deleted_since_is_there_until_a_checkpoint_has_its_producers() {
+fn deleted_direct_batches_are_kept_until_checkpoint_covers_producers() {
     for (records_before, random) in [(0, 0), (0, u64::MAX), (1, 0), (1, u64::MAX)] {
         let (mut world, id) = known_log(LARGE);
         if records_before > 0 {
@@ -327,21 +330,21 @@ fn what_is_placed_and_deleted_since_is_there_until_a_checkpoint_has_its_producer
         let end = world.confirmed[&id].end;
         world.turn(alloc::vec![Change::MoveStart(id, end)]);
         world.settle();
-        // The second start finds what the first one left when it died in its middle.
+        // Crash in the middle of the first recovery, and recover again.
         world.begin_life();
         for _ in 0..40 {
             world.step(1, None);
         }
         world.crash(random);
         world.recover();
-        let [log] = &world.recovered[..] else { panic!("one log") };
+        let [log] = &world.recovered[..] else { panic!("expected one recovered log") };
         let mut batches = log.tail.iter().map(|batch| batch.header.base_offset);
         assert_eq!(batches.next_back(), Some(end - 1), "{records_before} {random}");
     }
 }
 
 #[test]
-fn what_a_start_is_told_of_placed_batches_outlasts_their_records() {
+fn recovery_reports_direct_batches_below_log_start_offset() {
     let (mut world, id) = known_log(LARGE);
     for value in [10, 1000, 900, 800, 700] {
         world.append(id, 1, &alloc::vec![7; value]);
@@ -353,13 +356,13 @@ fn what_a_start_is_told_of_placed_batches_outlasts_their_records() {
     assert_eq!(world.checkpoints, checkpoints);
     world.crash(u64::MAX);
     world.recover();
-    let log = world.recovered.iter().find(|log| log.id == id).expect("it was recovered");
+    let log = world.recovered.iter().find(|log| log.id == id).expect("the log was recovered");
     let told: Vec<_> = log.tail.iter().map(|batch| batch.header.base_offset).collect();
-    assert_eq!(told, [0, 1, 2, 3, 4], "their producers are to be remembered");
+    assert_eq!(told, [0, 1, 2, 3, 4], "the batches are needed for producer state");
 }
 
 #[test]
-fn a_segment_that_a_placed_batch_closed_has_its_newest_time_in_its_index_after_a_crash() {
+fn segment_rolled_by_direct_write_has_final_time_index_entry_after_crash() {
     let (mut world, id) = known_log(LARGE);
     world.append(id, 1, &[7; 1500]);
     checkpoint(&mut world);
@@ -376,7 +379,7 @@ fn checkpoint(world: &mut World) {
     world.settle();
 }
 
-/// How many batches a start finds of a log when both checkpoint files are lost.
+/// Returns the number of batches recovered for a log when both checkpoint files are lost.
 fn batches_without_checkpoints(mut world: World, id: PartitionId) -> usize {
     world.settle();
     world.lose_checkpoints();
@@ -387,7 +390,7 @@ fn batches_without_checkpoints(mut world: World, id: PartitionId) -> usize {
 }
 
 #[test]
-fn placed_batches_that_were_deleted_are_not_missed_when_the_checkpoint_is_lost() {
+fn without_checkpoint_deleted_direct_batches_are_not_reported_missing() {
     for durability in [Durability::Fsync, Durability::Os] {
         let (mut world, id) = known_log(StoreConfig { durability, ..LARGE });
         for _ in 0..2 {
@@ -404,7 +407,7 @@ fn placed_batches_that_were_deleted_are_not_missed_when_the_checkpoint_is_lost()
 }
 
 #[test]
-fn a_log_that_followed_a_namesake_keeps_its_files_when_the_checkpoint_is_lost() {
+fn without_checkpoint_recreated_log_keeps_its_files() {
     let mut world = World::new(StoreConfig { journal_bytes: 1 << 16, ..LARGE });
     let old = world.create(1, "t");
     world.turn(alloc::vec![Change::Delete(old)]);
@@ -419,7 +422,7 @@ fn a_log_that_followed_a_namesake_keeps_its_files_when_the_checkpoint_is_lost() 
 }
 
 #[test]
-fn a_start_without_a_checkpoint_never_removes_the_only_copy_of_a_placed_batch() {
+fn without_checkpoint_recovery_never_removes_only_copy_of_direct_batch() {
     const FIRST: &str = "t-0/00000000000000000000.log";
     for is_gone in [false, true] {
         let (mut world, id) = known_log(LARGE);

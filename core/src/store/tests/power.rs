@@ -1,5 +1,5 @@
-//! What a loss of power may leave with `durability=os`: the state after any turn since the last
-//! checkpoint that is durable.
+//! Models the states that a power loss may leave with `durability=os`: the state after any turn
+//! since the last durable checkpoint.
 
 use alloc::vec::Vec;
 
@@ -7,27 +7,27 @@ use super::world::{Change, State, apply};
 use crate::io::{FileOp, FileResult};
 use crate::store::files;
 
-/// The states that may come back.
+/// The states that recovery may find.
 #[derive(Debug)]
 pub(super) struct Power {
     states: Vec<State>,
-    /// The first of them that a checkpoint under way makes durable.
+    /// Index of the state that the checkpoint in progress makes durable.
     begun: usize,
-    /// A checkpoint file has its name, which is not durable yet.
+    /// A checkpoint file has been renamed into place, but the rename is not durable yet.
     named: bool,
-    /// Power was lost, and nobody has looked yet at what is left.
+    /// Power was lost, and recovery has not been checked yet.
     is_lost: bool,
 }
 
 impl Default for Power {
-    /// An empty disk.
+    /// Creates the model for an empty disk.
     fn default() -> Self {
         Self { states: alloc::vec![State::new()], begun: 0, named: false, is_lost: false }
     }
 }
 
 impl Power {
-    /// This is there, and durable.
+    /// Resets the model to a recovered, durable state.
     pub(super) fn found(&mut self, state: &State) {
         *self = Self { states: alloc::vec![state.clone()], ..Self::default() };
     }
@@ -36,7 +36,8 @@ impl Power {
         self.states.push(state.clone());
     }
 
-    /// Turns behind this state failed. What they left may outlast what goes over it.
+    /// Records turns that failed after `state`. Their data may survive a power loss that loses the
+    /// writes over it.
     pub(super) fn failed(&mut self, state: &State, turns: &[Vec<Change>]) {
         let mut state = state.clone();
         for turn in turns {
@@ -45,23 +46,23 @@ impl Power {
         }
     }
 
-    /// The node died, with or without the machine. Its checkpoint goes no further.
+    /// Records a crash of the process or of the machine, which aborts any checkpoint.
     pub(super) const fn died(&mut self, with_machine: bool) {
         self.is_lost |= with_machine;
         (self.begun, self.named) = (0, false);
     }
 
-    /// A checkpoint of this state begins.
+    /// Records that a checkpoint of `state` begins.
     pub(super) fn checkpoint(&mut self, state: &State) {
         if self.is_lost {
-            // It is of what is left, whatever that is.
+            // The checkpoint is of the recovered state, which is not known yet.
             return;
         }
         let last = self.states.iter().rposition(|known| known == state);
         (self.begun, self.named) = (last.unwrap_or(0), false);
     }
 
-    /// An operation has ended: maybe the one that makes a checkpoint durable.
+    /// Records a completed operation, which may make a checkpoint durable.
     pub(super) fn done(&mut self, op: &FileOp, result: &FileResult) {
         match op {
             FileOp::Rename { target, .. } if files::CHECKPOINTS.contains(&target.as_str()) => {
@@ -77,7 +78,8 @@ impl Power {
         }
     }
 
-    /// What may be there now, beside what was persisted last; nothing where only the process died.
+    /// Returns the states that recovery may find besides the last persisted one. Empty if only the
+    /// process crashed.
     pub(super) fn left(&self) -> &[State] {
         if self.is_lost { &self.states } else { &[] }
     }

@@ -1,5 +1,5 @@
-//! Anything in any order, crashes at any operation: what is recovered is a prefix of the turns
-//! that holds every persisted one, byte for byte.
+//! Property tests with random operations and crashes at any point. The recovered state must be a
+//! prefix of the turns that includes every persisted turn, byte for byte.
 
 use alloc::vec::Vec;
 
@@ -44,13 +44,13 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// With batches of some size placed, with all of them, and with none.
+/// Generates configurations with direct writes for large batches, all batches or none.
 fn config() -> impl Strategy<Value = StoreConfig> {
     prop_oneof![Just(u64::MAX), Just(300), Just(0)]
         .prop_map(|place_bytes_min| StoreConfig { place_bytes_min, ..CONFIG })
 }
 
-/// The same, or the process alone dies.
+/// Like `action`, plus process crashes without power loss.
 fn action_or_kill() -> impl Strategy<Value = Action> {
     let kill = (0..60_u8).prop_map(|during| Action::Kill { during });
     prop_oneof![40 => action(), 2 => kill]
@@ -59,7 +59,8 @@ fn action_or_kill() -> impl Strategy<Value = Action> {
 struct Run {
     world: World,
     next_id: u64,
-    /// Tells values apart: one that a loss of power tore must not become whole by another's bytes.
+    /// Makes values distinct, so that a value torn by a power loss is not completed by another's
+    /// bytes.
     appended: u8,
 }
 
@@ -170,13 +171,13 @@ impl Run {
         };
         let got = essences(&parts);
         let want: Vec<_> = log.batches.iter().filter(|(end, _)| *end > offset).cloned().collect();
-        assert!(want.starts_with(&got), "a read gives what was appended");
-        assert_eq!(got.is_empty(), want.is_empty(), "and at least one batch");
+        assert!(want.starts_with(&got), "a read returns what was appended");
+        assert_eq!(got.is_empty(), want.is_empty(), "a read returns at least one batch");
     }
 }
 
-/// A life after a crash that took the checkpoints along. What they alone know is not done: which
-/// logs were deleted, and how far a cleaning came.
+/// Runs the actions, crashes and recovers without the checkpoint files. Deletion and cleaning are
+/// skipped, because only the checkpoint records them.
 fn without_checkpoints(config: StoreConfig, actions: &[Action], random: u64) -> World {
     let mut run = Run { world: World::new(config), next_id: 0, appended: 0 };
     let told_by_them =
@@ -191,7 +192,7 @@ fn without_checkpoints(config: StoreConfig, actions: &[Action], random: u64) -> 
     run.world
 }
 
-/// Takes the actions, loses power, and holds what a start finds against the model.
+/// Runs the actions, simulates a power loss, and checks the recovered state against the model.
 fn run_and_crash(config: StoreConfig, actions: &[Action], random: u64) {
     let mut run = Run { world: World::new(config), next_id: 0, appended: 0 };
     for action in actions {
@@ -205,7 +206,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, max_shrink_iters: 4000, ..ProptestConfig::default() })]
 
     #[test]
-    fn recovery_gives_a_prefix_of_the_turns_with_every_persisted_one(
+    fn recovery_yields_prefix_that_includes_all_persisted_turns(
         actions in prop::collection::vec(action_or_kill(), 1..120),
         random in any::<u64>(),
         config in config(),
@@ -214,7 +215,7 @@ proptest! {
     }
 
     #[test]
-    fn without_durability_a_loss_of_power_leaves_a_prefix_with_all_that_a_checkpoint_has(
+    fn os_durability_recovery_yields_prefix_that_includes_last_checkpoint(
         actions in prop::collection::vec(action_or_kill(), 1..120),
         random in any::<u64>(),
         config in config(),
@@ -224,7 +225,7 @@ proptest! {
     }
 
     #[test]
-    fn without_the_checkpoint_file_recovery_gives_the_same(
+    fn recovery_without_checkpoint_yields_same_state(
         actions in prop::collection::vec(action(), 1..120),
         random in any::<u64>(),
     ) {
@@ -233,18 +234,18 @@ proptest! {
     }
 
     #[test]
-    fn without_the_checkpoint_file_what_was_placed_is_there(
+    fn recovery_without_checkpoint_keeps_directly_written_batches(
         actions in prop::collection::vec(action(), 1..120),
         random in any::<u64>(),
         config in config(),
     ) {
         let mut world = without_checkpoints(config, &actions, random);
-        // A batch whose turn was under way may be there without the rest of that turn, or be taken
-        // for damage; nothing that is persisted is missing where a log is served.
+        // A batch of an in-flight turn may be recovered without the rest of that turn, or be
+        // treated as corruption. A log that is served must have all its persisted batches.
         let whole = world.faults.is_empty();
         prop_assert!(!whole || world.recovered.len() >= world.confirmed.len());
         for (id, log) in world.everything() {
-            // Its start may be on its way up.
+            // The log start offset may have been advanced by an in-flight turn.
             let want = world.confirmed.get(&id).map(|want| want.batches.iter());
             let want = want.into_iter().flatten().filter(|(end, _)| *end > log.start);
             let there = log.batches.iter().take(want.clone().count());
@@ -253,7 +254,7 @@ proptest! {
     }
 
     #[test]
-    fn once_the_disk_is_well_every_turn_ends_and_a_clean_stop_leaves_nothing_to_replay(
+    fn all_turns_complete_and_clean_shutdown_leaves_nothing_to_replay(
         actions in prop::collection::vec(action(), 1..80),
         config in config(),
     ) {
@@ -268,14 +269,14 @@ proptest! {
             }
             run.world.store.stop();
             run.world.settle();
-            prop_assert!(run.world.stopped, "a stop ends");
+            prop_assert!(run.world.stopped, "shutdown completes");
             prop_assert_eq!(&run.world.memory, &run.world.confirmed);
             run.world.crash(0);
             run.world.recover();
             for log in &run.world.recovered {
-                // A turn whose write failed may be on disk nevertheless.
+                // A turn whose write failed may still be on disk.
                 let all = log.tail.is_empty() || !run.world.failures.is_empty();
-                prop_assert!(all, "everything is in the checkpoint");
+                prop_assert!(all, "the checkpoint covers every turn");
             }
         }
     }

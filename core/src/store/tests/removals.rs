@@ -1,4 +1,4 @@
-//! With `durability=os` no file goes before the turn is durable that explains it.
+//! Tests that with `durability=os` no file is removed before the turn that deletes it is durable.
 
 use super::world::{CONFIG, Change, World};
 use crate::io::{FileError, FileOp};
@@ -7,7 +7,7 @@ use crate::types::PartitionId;
 
 const OS: StoreConfig = StoreConfig { durability: Durability::Os, ..CONFIG };
 
-/// Two logs of several segments that a durable checkpoint knows.
+/// Creates two multi-segment logs that are included in a durable checkpoint.
 fn known_logs() -> (World, [PartitionId; 2]) {
     let mut world = World::new(OS);
     let logs = [world.create(1, "t"), world.create(2, "u")];
@@ -20,13 +20,13 @@ fn known_logs() -> (World, [PartitionId; 2]) {
     (world, logs)
 }
 
-/// Records of one log are deleted, and all of the other.
+/// Deletes the records of one log, and the other log entirely.
 fn delete(world: &mut World, [some, all]: [PartitionId; 2]) {
     world.turn(alloc::vec![Change::MoveStart(some, 5), Change::Delete(all)]);
     world.flush();
 }
 
-/// Performs so many operations.
+/// Performs `count` operations.
 fn steps(world: &mut World, count: usize) {
     for _ in 0..count {
         let _ = (0..3).any(|lane| world.step(lane, None));
@@ -34,7 +34,7 @@ fn steps(world: &mut World, count: usize) {
 }
 
 #[test]
-fn a_loss_of_power_behind_a_deletion_leaves_what_was_before_it_or_behind_it() {
+fn power_loss_after_deletion_recovers_state_before_or_after_it() {
     for (count, random) in (0..20).flat_map(|count| (0..8).map(move |random| (count, random))) {
         let (mut world, logs) = known_logs();
         delete(&mut world, logs);
@@ -45,11 +45,11 @@ fn a_loss_of_power_behind_a_deletion_leaves_what_was_before_it_or_behind_it() {
 }
 
 #[test]
-fn a_start_makes_a_deletion_durable_before_it_follows_it() {
+fn recovery_syncs_deletion_before_removing_files() {
     for (count, random) in (0..30).flat_map(|count| (0..8).map(move |random| (count, random))) {
         let (mut world, logs) = known_logs();
         delete(&mut world, logs);
-        assert!(world.step(0, None), "its turn goes to the journal");
+        assert!(world.step(0, None), "the turn is written to the journal");
         world.begin_life();
         steps(&mut world, count);
         world.crash(random << 60);
@@ -58,7 +58,7 @@ fn a_start_makes_a_deletion_durable_before_it_follows_it() {
 }
 
 #[test]
-fn one_sync_goes_before_all_removals_that_wait() {
+fn one_sync_precedes_all_queued_removals() {
     let (mut world, logs) = known_logs();
     world.synced.clear();
     delete(&mut world, logs);
@@ -69,11 +69,11 @@ fn one_sync_goes_before_all_removals_that_wait() {
 }
 
 #[test]
-fn a_failed_sync_before_a_removal_ends_all_appending_and_nothing_is_removed() {
+fn failed_sync_before_removal_is_fatal_and_removes_nothing() {
     let (mut world, logs) = known_logs();
     delete(&mut world, logs);
-    assert!(world.step(0, None), "its turn goes to the journal");
-    assert!(world.step(2, Some(FileError::Io)), "a sync is under way");
+    assert!(world.step(0, None), "the turn is written to the journal");
+    assert!(world.step(2, Some(FileError::Io)), "a sync is in flight");
     world.settle();
     assert_eq!(world.faults.len(), 1);
     assert!(world.disk.file("u-0/00000000000000000000.log").is_some());

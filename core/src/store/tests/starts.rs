@@ -1,4 +1,4 @@
-//! What a start makes of a log: every row of the table in [`crate::store::start`].
+//! Tests the recovery outcome of a log for every row of the table in [`crate::store::start`].
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use super::world::{CONFIG, Change, World};
 use crate::store::{Durability, StoreConfig};
 use crate::types::Offset;
 
-/// Who says what the log was.
+/// The source from which the log is known.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Known {
     Checkpoint,
@@ -14,7 +14,7 @@ enum Known {
     Files,
 }
 
-/// What the journal has of it since then.
+/// The log's entries in the journal's tail.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Tail {
     Nothing,
@@ -29,7 +29,7 @@ enum Tail {
 enum Becomes {
     /// Served up to this offset.
     Served(Offset),
-    /// It is there, and damaged.
+    /// The log exists but is offline.
     NotServed,
     /// There is no such log.
     Gone,
@@ -37,7 +37,7 @@ enum Becomes {
 
 type Damage = fn(&mut Vec<u8>);
 
-/// More than was persisted is in the file.
+/// The file has more bytes than were persisted.
 const LONGER: Damage = |bytes| bytes.extend([1; 50]);
 /// Only the first batch is left.
 const SHORT: Damage = |bytes| bytes.truncate(200);
@@ -47,7 +47,8 @@ const TORN: Damage = |bytes| {
 };
 const NONE: Damage = |_| {};
 
-/// Starts a log that had three batches in a checkpoint, or was created behind the last one.
+/// Recovers a log that either has three checkpointed batches or was created after the last
+/// checkpoint.
 fn start(known: Known, tail: Tail, damage: Damage, durability: Durability) -> Becomes {
     let place_bytes_min = if tail == Tail::References { 1 } else { u64::MAX };
     let mut world = World::new(StoreConfig { durability, place_bytes_min, ..CONFIG });
@@ -71,7 +72,7 @@ fn start(known: Known, tail: Tail, damage: Damage, durability: Durability) -> Be
         }
         Tail::Deletion => {
             world.turn(alloc::vec![Change::Delete(id)]);
-            // The turn is persisted, and the process dies before the folder goes.
+            // The turn is persisted, and the process crashes before the directory is removed.
             world.store.flush();
             world.poll();
             assert!(world.step(0, None));
@@ -102,7 +103,7 @@ fn start(known: Known, tail: Tail, damage: Damage, durability: Durability) -> Be
 }
 
 #[test]
-fn every_row_of_the_table_leads_to_what_it_says() {
+fn recovery_outcome_matches_documented_table() {
     use Becomes::{Gone, NotServed, Served};
     use Durability::{Fsync, Os};
     for (known, tail, damage, with_fsync, with_os) in [

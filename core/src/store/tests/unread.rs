@@ -1,5 +1,5 @@
-//! Batches that stay in their file. [`World::find`] reads them from there, and the tests of the
-//! storage compare what they get with what was appended.
+//! Tests zero-copy reads. [`World::find`] resolves their file regions, so the other store tests
+//! also compare them with what was appended.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::types::{Offset, PartitionId};
 const ROOMY: StoreConfig = StoreConfig { cache_bytes: 1 << 20, ..CONFIG };
 const TIGHT: StoreConfig = StoreConfig { cache_bytes: 0, ..CONFIG };
 const LOG: &str = "t-0/00000000000000000000.log";
-/// Bytes of a batch of these tests.
+/// Size of each batch in these tests.
 const BATCH: u64 = 178;
 
 fn world_of(config: StoreConfig, batches: usize) -> (World, PartitionId) {
@@ -24,7 +24,7 @@ fn world_of(config: StoreConfig, batches: usize) -> (World, PartitionId) {
     (world, id)
 }
 
-/// The next life of a store with eight batches, after something became of their segment.
+/// Restarts a store with eight batches, after applying `change` to their segment.
 fn started_again(change: impl FnOnce(&mut Vec<u8>)) -> (World, PartitionId) {
     let (mut world, id) = world_of(TIGHT, 8);
     world.store.stop();
@@ -39,7 +39,7 @@ fn wanted(offset: Offset) -> Wanted {
     Wanted { may_be_unread: true, ..Wanted::all(offset, i64::MAX, u32::MAX) }
 }
 
-/// What a read brings that waits for no file.
+/// Returns the result of a read that completes without file I/O.
 fn at_once(world: &mut World, id: PartitionId, wanted: Wanted) -> Option<Batches> {
     match world.store.read(id, wanted) {
         ReadOutcome::Ready(found) => Some(found),
@@ -53,14 +53,15 @@ fn run_of(world: &World, id: PartitionId, found: &Batches) -> Option<FileRun> {
 }
 
 #[test]
-fn what_this_life_wrote_stays_in_the_file_and_the_rest_comes_from_memory() {
-    // Where there is room in memory, the last two wait for a third.
+fn written_batches_are_zero_copy_and_the_rest_comes_from_cache() {
+    // With a large cache, the last two batches stay unwritten until a third arrives.
     for (config, in_file) in [(ROOMY, 3), (TIGHT, 5)] {
         let (mut world, id) = world_of(config, 5);
         let written = world.disk.file(LOG).unwrap().len() as u64;
         assert_eq!(written, in_file * BATCH);
         for offset in 0..3 {
-            let found = at_once(&mut world, id, wanted(offset)).expect("nothing is read");
+            let found =
+                at_once(&mut world, id, wanted(offset)).expect("the read needs no file I/O");
             assert_eq!((found.bytes() as u64, found.end), ((5 - offset as u64) * BATCH, 5));
             let run = run_of(&world, id, &found).unwrap();
             let position = offset as u64 * BATCH;
@@ -73,7 +74,7 @@ fn what_this_life_wrote_stays_in_the_file_and_the_rest_comes_from_memory() {
 }
 
 #[test]
-fn a_run_ends_before_the_bound_and_within_the_bytes() {
+fn file_region_respects_bound_and_max_bytes() {
     for config in [ROOMY, TIGHT] {
         let (mut world, id) = world_of(config, 9);
         for (bound, max_bytes, batches) in [
@@ -91,34 +92,38 @@ fn a_run_ends_before_the_bound_and_within_the_bytes() {
         let small = Wanted { max_bytes: 1, ..wanted(2) };
         let found = world.find(id, 2, i64::MAX, 1).unwrap();
         let bytes = found.parts.concat().len() as u64;
-        assert_eq!((bytes, found.end), (BATCH, 3), "the first one comes anyway");
+        assert_eq!((bytes, found.end), (BATCH, 3), "the first batch is returned despite the limit");
         let none = Wanted { at_least_one: false, ..small };
         assert!(at_once(&mut world, id, none).is_none_or(|found| found.bytes() == 0));
     }
 }
 
 #[test]
-fn after_a_start_a_file_is_read_once_and_then_known() {
+fn segment_is_verified_once_after_restart_then_zero_copy() {
     let (mut world, id) = started_again(|_| {});
-    assert_eq!(at_once(&mut world, id, wanted(0)), None, "nobody has checked it in this life");
+    assert_eq!(
+        at_once(&mut world, id, wanted(0)),
+        None,
+        "the segment has not been verified since the restart"
+    );
     let first = world.find(id, 0, i64::MAX, u32::MAX).unwrap();
     for offset in 0..first.end {
-        let found = at_once(&mut world, id, wanted(offset)).expect("it is known now");
+        let found = at_once(&mut world, id, wanted(offset)).expect("the segment has been verified");
         assert!(found.unread.is_some(), "from {offset}");
     }
 }
 
 #[test]
-fn damage_of_another_life_is_found_before_anything_is_sent() {
+fn corruption_before_restart_is_detected_before_zero_copy() {
     let (mut world, id) = started_again(|bytes| bytes[BATCH as usize + 100] ^= 1);
     let mut find = |offset| world.find(id, offset, i64::MAX, u32::MAX).map(|found| found.end);
     assert_eq!(find(0), Err(StorageError::Corrupt));
-    assert_eq!(find(0), Ok(1), "the batch before it was checked");
+    assert_eq!(find(0), Ok(1), "the batch before the corrupt one was verified");
     assert_eq!(find(1), Err(StorageError::Corrupt));
 }
 
 #[test]
-fn every_batch_of_a_log_of_several_segments_is_in_its_own_file() {
+fn zero_copy_reads_name_the_correct_segment_file() {
     for config in [ROOMY, TIGHT] {
         let (mut world, id) = world_of(config, 40);
         let runs: Vec<_> = (0..40)
@@ -133,7 +138,7 @@ fn every_batch_of_a_log_of_several_segments_is_in_its_own_file() {
 }
 
 #[test]
-fn what_is_not_worth_it_is_read() {
+fn reads_below_minimum_size_are_not_zero_copy() {
     let least = 3 * BATCH;
     let (mut world, id) = world_of(StoreConfig { unread_bytes_min: least, ..ROOMY }, 12);
     let mut found = |max_bytes| {
@@ -145,7 +150,7 @@ fn what_is_not_worth_it_is_read() {
 }
 
 #[test]
-fn of_a_log_that_was_cleaned_or_is_gone_nothing_stays_unread() {
+fn cleaned_or_deleted_log_is_not_served_zero_copy() {
     let (mut world, id) = world_of(ROOMY, 40);
     let found = at_once(&mut world, id, wanted(20)).unwrap();
     assert!(run_of(&world, id, &found).is_some());
@@ -154,7 +159,7 @@ fn of_a_log_that_was_cleaned_or_is_gone_nothing_stays_unread() {
     assert_eq!(world.cleanings, (1, 1));
     assert_eq!(run_of(&world, id, &found), None);
     let now = world.find(id, 20, i64::MAX, u32::MAX).unwrap();
-    assert_eq!(now.unread, None, "nor of what is read now");
+    assert_eq!(now.unread, None, "new reads of a cleaned segment are not zero-copy");
 
     let (mut world, id) = world_of(ROOMY, 5);
     let found = at_once(&mut world, id, wanted(0)).unwrap();

@@ -1,4 +1,5 @@
-//! A node reduced to its logs, a disk that can fail, and a model of what must be there.
+//! The test harness: a store driven like a node's, a disk that can fail, and a model of the
+//! expected contents.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
@@ -36,7 +37,7 @@ pub(super) const CONFIG: StoreConfig = StoreConfig {
 
 pub(super) const SEGMENT_BYTES: u32 = 2048;
 
-/// One change, as the model keeps it.
+/// One change in the model.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     Create(PartitionId, TopicPartition),
@@ -45,20 +46,20 @@ pub(super) enum Change {
     MoveStart(PartitionId, Offset),
 }
 
-/// What a log holds.
+/// The contents of a log in the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Contents {
     pub(super) topic: String,
     pub(super) start: Offset,
     pub(super) end: Offset,
-    /// Batches at or above the start.
+    /// Batches at or above the log start offset.
     pub(super) batches: Vec<(Offset, Vec<u8>)>,
 }
 
 pub(super) type State = BTreeMap<PartitionId, Contents>;
 
-/// What must not change of a batch: all of it, but of a marker that it is one. Cleaning gives
-/// markers a delete horizon.
+/// Returns the part of a batch that must never change: all its bytes, or for a marker only its
+/// decision and epoch, because cleaning adds a delete horizon to markers.
 pub(super) fn essence(block: &Block) -> Vec<u8> {
     if block.header.is_control() {
         return alloc::format!("marker {:?}", block.marker()).into_bytes();
@@ -66,7 +67,7 @@ pub(super) fn essence(block: &Block) -> Vec<u8> {
     block.bytes().flat_map(|part| part.to_vec()).collect()
 }
 
-/// The batches in what a read brought.
+/// Returns the end offset and comparable contents of each batch in a read result.
 pub(super) fn essences(parts: &[Bytes]) -> Vec<(Offset, Vec<u8>)> {
     let mut bytes = Bytes::from(parts.concat());
     let mut batches = Vec::new();
@@ -77,7 +78,7 @@ pub(super) fn essences(parts: &[Bytes]) -> Vec<(Offset, Vec<u8>)> {
     batches
 }
 
-/// Takes a turn into a state.
+/// Applies a turn to a model state.
 pub(super) fn apply(state: &mut State, turn: &[Change]) {
     for change in turn {
         match change {
@@ -108,12 +109,13 @@ pub(super) struct World {
     pub(super) config: StoreConfig,
     pub(super) now: Now,
     lanes: [VecDeque<(Ticket, FileOp)>; 3],
-    /// What is persisted.
+    /// The persisted state.
     pub(super) confirmed: State,
-    /// What the node's memory says: persisted and pending turns.
+    /// The node's in-memory state: persisted and pending turns.
     pub(super) memory: State,
     pending: VecDeque<(u64, Vec<Change>)>,
-    /// Turns that failed since the last persisted one: a prefix of one of them may be on disk.
+    /// Groups of turns that failed since the last persisted turn. A prefix of one group may be on
+    /// disk.
     maybe: Vec<Vec<Vec<Change>>>,
     power: Power,
     pub(super) recovered: Vec<RecoveredLog>,
@@ -122,11 +124,11 @@ pub(super) struct World {
     pub(super) failures: Vec<StorageError>,
     pub(super) stopped: bool,
     pub(super) checkpoints: u32,
-    /// Operations that came out at once, at most.
+    /// The largest number of operations emitted in one poll.
     pub(super) ops_at_once: usize,
-    /// What was synced beside the journal's writes.
+    /// The sync operations other than journal writes.
     pub(super) synced: Vec<FileOp>,
-    /// Logs whose files were replaced, and those of them whose files have their names.
+    /// Number of cleaning runs whose segments were installed, and number that completed.
     pub(super) cleanings: (u32, u32),
     reads: BTreeMap<ReadId, Result<Batches, StorageError>>,
 }
@@ -164,7 +166,7 @@ impl World {
         PartitionId { topic_id: TopicId(u128::from(number) + 100), partition: 0 }
     }
 
-    /// One turn of the node.
+    /// Runs one turn.
     pub(super) fn turn(&mut self, changes: Vec<Change>) {
         for change in &changes {
             match change {
@@ -194,8 +196,8 @@ impl World {
         self.turn(alloc::vec![Change::Append(id, block)]);
     }
 
-    /// Begins to clean a log. Every record has a key of its own, so all stay, in other files: up to
-    /// four segments become one.
+    /// Begins cleaning a log. Every record has a unique key, so all are retained, and up to four
+    /// segments are merged into one.
     pub(super) fn clean(&mut self, id: PartitionId) {
         self.store.set_segment_limits(id, 4 * SEGMENT_BYTES, i64::MAX);
         self.begin_to_clean(id);
@@ -221,7 +223,7 @@ impl World {
         self.poll();
     }
 
-    /// Takes operations and events.
+    /// Polls all operations and events.
     pub(super) fn poll(&mut self) {
         let mut ops = 0;
         loop {
@@ -263,7 +265,7 @@ impl World {
                 let (_, first) = (self.failures.push(error), self.pending.front());
                 assert!(
                     first.is_none_or(|(turn, _)| *turn >= from.0),
-                    "persisted ones are told first"
+                    "persisted turns are reported before failed ones"
                 );
                 let failed: Vec<_> = self.pending.drain(..).map(|(_, changes)| changes).collect();
                 self.power.failed(&self.confirmed, &failed);
@@ -299,7 +301,7 @@ impl World {
         }
     }
 
-    /// Performs the next operation of a lane; with a fault, only half of a write.
+    /// Performs the next operation of an I/O queue. With a fault, a write is only half performed.
     pub(super) fn step(&mut self, lane: usize, fault: Option<FileError>) -> bool {
         let Some((ticket, op)) = self.lanes[lane].pop_front() else { return false };
         let result = match fault {
@@ -328,12 +330,12 @@ impl World {
         Err(error)
     }
 
-    /// What the next operation of a lane is.
+    /// Returns the next operation of an I/O queue.
     pub(super) fn next_op(&self, lane: usize) -> Option<&FileOp> {
         self.lanes[lane].front().map(|(_, op)| op)
     }
 
-    /// Performs everything, time standing still.
+    /// Performs all operations without advancing time.
     pub(super) fn settle(&mut self) {
         self.poll();
         self.flush();
@@ -347,7 +349,7 @@ impl World {
         self.flush();
     }
 
-    /// The process and the power go; a new life begins, but recovers nothing yet.
+    /// Simulates a power loss and restarts the store. Recovery has begun but not completed.
     pub(super) fn crash(&mut self, mut random: u64) {
         self.disk.crash(|| {
             random = random
@@ -359,7 +361,7 @@ impl World {
         self.begin_life();
     }
 
-    /// A bit turns in the checkpoint file and in its copy.
+    /// Flips a bit in the checkpoint file and in its copy.
     pub(super) fn lose_checkpoints(&mut self) {
         for name in files::CHECKPOINTS {
             if self.disk.file(name).is_some() {
@@ -368,14 +370,14 @@ impl World {
         }
     }
 
-    /// Both files of the journal become empty.
+    /// Empties both journal files.
     pub(super) fn lose_journal(&mut self) {
         for name in files::JOURNAL {
             self.disk.damage(name, Vec::clear);
         }
     }
 
-    /// The process goes, the page cache stays.
+    /// Simulates a process crash, which preserves the page cache, and restarts the store.
     pub(super) fn begin_life(&mut self) {
         self.power.died(false);
         self.lanes = Default::default();
@@ -390,11 +392,12 @@ impl World {
         self.poll();
     }
 
-    /// Finishes recovery and checks it against the model, which goes on from what is there.
+    /// Finishes recovery and checks it against the model, which then continues from the recovered
+    /// state.
     pub(super) fn recover(&mut self) {
         self.settle();
         assert_eq!(self.faults, Vec::<String>::new());
-        assert!(self.ready, "recovery ends");
+        assert!(self.ready, "recovery completes");
         let found = self.everything();
         let mut candidates = alloc::vec![self.confirmed.clone()];
         for group in core::mem::take(&mut self.maybe) {
@@ -408,7 +411,10 @@ impl World {
             candidates.extend_from_slice(self.power.left());
         }
         if !candidates.contains(&found) {
-            assert_eq!(found, self.confirmed, "no turn that may be there explains it");
+            assert_eq!(
+                found, self.confirmed,
+                "the recovered state matches no allowed prefix of the turns"
+            );
         }
         for log in &self.recovered {
             let from = log.snapshot.as_ref().map_or(0, |(offset, _)| *offset);
@@ -420,14 +426,14 @@ impl World {
             let want: Vec<Offset> =
                 found[&log.id].batches.iter().map(|b| b.0).filter(|end| *end > from).collect();
             let tail: Vec<Offset> = tail.into_iter().filter(|end| *end > from).collect();
-            assert_eq!(tail, want, "the tail is what the snapshot lacks");
+            assert_eq!(tail, want, "the tail must be the batches after the snapshot");
         }
         self.power.found(&found);
         self.confirmed = found.clone();
         self.memory = found;
     }
 
-    /// All logs, read.
+    /// Reads all logs.
     pub(super) fn everything(&mut self) -> State {
         let logs: Vec<_> = self.recovered.iter().map(|log| (log.id, log.topic.clone())).collect();
         logs.into_iter()
@@ -439,7 +445,7 @@ impl World {
             .collect()
     }
 
-    /// One log, read from its start.
+    /// Reads one log from its start offset.
     pub(super) fn read_all(
         &mut self,
         id: PartitionId,
@@ -450,14 +456,14 @@ impl World {
         while offset < end {
             let parts = self.read(id, offset, end, 1000)?;
             let found = essences(&parts);
-            assert!(!found.is_empty(), "{id:?}: nothing at {offset} of {end}");
+            assert!(!found.is_empty(), "{id:?}: read returned nothing at offset {offset} of {end}");
             offset = found.last().unwrap().0;
             batches.extend(found);
         }
         Ok(batches)
     }
 
-    /// One read, waited for.
+    /// Performs one read and waits for its result.
     pub(super) fn read(
         &mut self,
         id: PartitionId,
@@ -468,7 +474,8 @@ impl World {
         self.find(id, offset, bound, max_bytes).map(|found| found.parts)
     }
 
-    /// The same with the place of what stayed in its file, whose bytes are read here.
+    /// Like `read`, but returns the full result. The bytes of a zero-copy region are read into
+    /// `parts`.
     pub(super) fn find(
         &mut self,
         id: PartitionId,
@@ -489,11 +496,14 @@ impl World {
             }
         }?;
         if let Some(place) = found.unread {
-            let run = self.store.file_run(id, place).expect("it has just been answered");
+            let run =
+                self.store.file_run(id, place).expect("the region was just returned by a read");
             let (from, length) = (run.position as usize, run.length as usize);
             let there =
                 self.disk.file(run.path.as_str()).and_then(|it| it.get(from..from + length));
-            found.parts.insert(0, Bytes::copy_from_slice(there.expect("all of it is there")));
+            found
+                .parts
+                .insert(0, Bytes::copy_from_slice(there.expect("the region is within the file")));
         }
         Ok(found)
     }

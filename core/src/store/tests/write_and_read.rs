@@ -1,4 +1,4 @@
-//! Single behaviours over the whole of the storage.
+//! Tests individual write and read behaviours of the whole store.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ fn world_with_log(config: StoreConfig) -> (World, crate::types::PartitionId) {
 }
 
 #[test]
-fn a_fresh_folder_becomes_ready_with_a_checkpoint() {
+fn empty_data_directory_becomes_ready_with_checkpoint() {
     let world = World::new(CONFIG);
     assert!(world.ready);
     assert_eq!(world.checkpoints, 1);
@@ -26,7 +26,7 @@ fn a_fresh_folder_becomes_ready_with_a_checkpoint() {
 }
 
 #[test]
-fn a_folder_has_kafkas_files() {
+fn partition_directory_has_kafka_files() {
     let (mut world, id) = world_with_log(CONFIG);
     for _ in 0..40 {
         world.append(id, 2, &[7; 40]);
@@ -49,7 +49,7 @@ fn a_folder_has_kafkas_files() {
 }
 
 #[test]
-fn a_log_that_was_created_and_never_appended_to_comes_back() {
+fn empty_log_survives_crash() {
     let (mut world, id) = world_with_log(CONFIG);
     world.crash(1);
     world.recover();
@@ -57,7 +57,7 @@ fn a_log_that_was_created_and_never_appended_to_comes_back() {
 }
 
 #[test]
-fn a_turn_over_several_logs_is_there_whole_or_not_at_all() {
+fn turn_over_several_logs_is_atomic() {
     let (mut world, a) = world_with_log(CONFIG);
     let b = world.create(2, "u");
     world.settle();
@@ -69,11 +69,11 @@ fn a_turn_over_several_logs_is_there_whole_or_not_at_all() {
     world.crash(u64::MAX);
     world.recover();
     let ends: Vec<i64> = world.confirmed.values().map(|log| log.end).collect();
-    assert_eq!(ends, [0, 0], "half a frame is no frame");
+    assert_eq!(ends, [0, 0], "a half-written frame is ignored");
 }
 
 #[test]
-fn a_failed_write_is_followed_by_the_next_turn_at_the_same_place() {
+fn turn_after_failed_write_reuses_journal_position() {
     let (mut world, id) = world_with_log(CONFIG);
     world.append(id, 1, &[1; 600]);
     world.append(id, 1, &[2; 600]);
@@ -88,7 +88,7 @@ fn a_failed_write_is_followed_by_the_next_turn_at_the_same_place() {
 }
 
 #[test]
-fn a_failed_sync_of_the_journal_ends_all_appending_until_a_restart() {
+fn failed_journal_sync_rejects_appends_until_restart() {
     let (mut world, id) = world_with_log(CONFIG);
     world.append(id, 1, b"a");
     world.flush();
@@ -105,7 +105,7 @@ fn a_failed_sync_of_the_journal_ends_all_appending_until_a_restart() {
 }
 
 #[test]
-fn a_failed_segment_write_is_tried_again_and_its_batches_stay_readable() {
+fn failed_segment_write_is_retried_and_batches_stay_readable() {
     let (mut world, id) = world_with_log(CONFIG);
     world.append(id, 1, &[7; CONFIG.write_behind_bytes as usize]);
     world.flush();
@@ -121,7 +121,7 @@ fn a_failed_segment_write_is_tried_again_and_its_batches_stay_readable() {
 }
 
 #[test]
-fn small_batches_gather_until_there_is_enough_of_them_for_a_write() {
+fn small_batches_are_buffered_up_to_write_behind_bytes() {
     let (mut world, id) = world_with_log(CONFIG);
     let written =
         |world: &World| world.disk.file("t-0/00000000000000000000.log").map_or(0, <[u8]>::len);
@@ -132,12 +132,12 @@ fn small_batches_gather_until_there_is_enough_of_them_for_a_write() {
         world.settle();
         writes += u32::from(written(&world) > before);
     }
-    assert_eq!(writes, 2, "six batches of 69 bytes a time");
+    assert_eq!(writes, 2, "each write has six batches of 69 bytes");
     assert_eq!(world.read_all(id).unwrap().len(), 12, "the rest is read from memory");
 }
 
 #[test]
-fn while_segments_cannot_be_written_a_full_journal_fails_appends_and_recovers() {
+fn full_journal_fails_appends_until_segments_are_writable_again() {
     let (mut world, id) = world_with_log(CONFIG);
     for _ in 0..40 {
         world.append(id, 1, &[5; 700]);
@@ -159,7 +159,7 @@ fn while_segments_cannot_be_written_a_full_journal_fails_appends_and_recovers() 
 }
 
 #[test]
-fn a_turn_larger_than_a_journal_file_fails_and_changes_nothing() {
+fn turn_larger_than_journal_file_fails_without_effect() {
     let (mut world, id) = world_with_log(CONFIG);
     world.append(id, 1, &[0; 9000]);
     assert_eq!(world.failures, [StorageError::TurnTooLarge]);
@@ -169,7 +169,7 @@ fn a_turn_larger_than_a_journal_file_fails_and_changes_nothing() {
 }
 
 #[test]
-fn recreating_a_topic_never_shows_what_the_old_one_held() {
+fn recreated_topic_never_exposes_old_records() {
     let (mut world, old) = world_with_log(CONFIG);
     world.append(old, 1, b"old");
     world.settle();
@@ -193,7 +193,7 @@ fn recreating_a_topic_never_shows_what_the_old_one_held() {
 }
 
 #[test]
-fn a_place_is_free_when_no_log_and_no_removal_and_no_checkpoint_is_in_the_way() {
+fn log_is_free_only_without_existing_log_removal_or_checkpoint() {
     let (mut world, old) = world_with_log(CONFIG);
     let other = world.create(2, "other");
     let (new, topic) = (World::id(50), TopicPartition::new("t", 0));
@@ -201,23 +201,23 @@ fn a_place_is_free_when_no_log_and_no_removal_and_no_checkpoint_is_in_the_way() 
     let free_beside = |world: &World| world.store.is_free(new, &TopicPartition::new("new", 0));
     world.append(old, 1, b"old");
     world.settle();
-    assert!(!is_free(&world, old), "it is held");
+    assert!(!is_free(&world, old), "the log exists");
     world.append(other, 1, b"on its way to the journal");
     world.flush();
-    assert!(free_beside(&world), "a write of another log is in nobody's way");
+    assert!(free_beside(&world), "a write to another log does not matter");
     world.turn(alloc::vec![Change::Delete(old)]);
     world.flush();
     while world.step(0, None) {}
-    assert!(!is_free(&world, old) && !is_free(&world, new), "its files are still there");
+    assert!(!is_free(&world, old) && !is_free(&world, new), "the log's files are not removed yet");
     world.settle();
     world.pass(2000);
-    assert!(!free_beside(&world), "a checkpoint may name what it began with");
+    assert!(!free_beside(&world), "a checkpoint in progress may reference the log");
     world.settle();
     assert!(is_free(&world, old) && is_free(&world, new) && free_beside(&world));
 }
 
 #[test]
-fn the_newest_batches_are_kept_in_memory_as_far_as_they_fit() {
+fn cache_keeps_newest_batches_within_its_limit() {
     let (mut world, old) = world_with_log(CONFIG);
     let other = world.create(2, "other");
     let cached = |world: &World, id| {
@@ -240,16 +240,16 @@ fn the_newest_batches_are_kept_in_memory_as_far_as_they_fit() {
         world.pass(2000);
         world.settle();
     }
-    assert_eq!(cached(&world, other).2, 2, "older ones went");
+    assert_eq!(cached(&world, other).2, 2, "older batches were evicted");
     world.turn(alloc::vec![Change::Delete(old)]);
     world.settle();
     world.append(other, 1, &[2; 200]);
     world.settle();
-    assert_eq!(cached(&world, other).2, 3, "what went with its log takes no place");
+    assert_eq!(cached(&world, other).2, 3, "batches of a deleted log use no cache space");
 }
 
 #[test]
-fn reads_are_cut_at_batches_bounds_and_segments() {
+fn reads_end_at_batch_bound_and_segment_boundaries() {
     let (mut world, id) = world_with_log(StoreConfig { cache_bytes: 0, ..CONFIG });
     for _ in 0..60 {
         world.append(id, 3, &[1; 30]);
@@ -260,15 +260,15 @@ fn reads_are_cut_at_batches_bounds_and_segments() {
         let parts = world.read(id, offset, bound, max).unwrap();
         parts.concat().len() as u32 / size
     };
-    assert_eq!(read(1, 180, 1), 1, "one batch whatever its size");
+    assert_eq!(read(1, 180, 1), 1, "at least one batch, regardless of size");
     assert_eq!(read(0, 180, 2 * size + 1), 2);
-    assert_eq!(read(0, 3, 100 * size), 1, "none above the bound");
-    assert!(read(0, 180, 100 * size) < 60, "one segment");
+    assert_eq!(read(0, 3, 100 * size), 1, "no batch above the bound");
+    assert!(read(0, 180, 100 * size) < 60, "a read stays within one segment");
     assert_eq!(read(179, 180, 100), 1);
 }
 
 #[test]
-fn a_timestamp_is_found_by_reading_from_the_offset_given() {
+fn timestamp_lookup_returns_offset_at_or_before_record() {
     let (mut world, id) = world_with_log(CONFIG);
     for _ in 0..60 {
         world.append(id, 1, &[1; 60]);
@@ -283,7 +283,7 @@ fn a_timestamp_is_found_by_reading_from_the_offset_given() {
 }
 
 #[test]
-fn a_stop_ends_with_a_checkpoint_and_nothing_to_replay() {
+fn shutdown_ends_with_checkpoint_and_nothing_to_replay() {
     let (mut world, id) = world_with_log(CONFIG);
     world.append(id, 1, b"a");
     world.store.stop();

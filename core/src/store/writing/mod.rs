@@ -1,10 +1,10 @@
-//! Persisted batches into segment files.
+//! Writes persisted batches to segment files.
 //!
-//! One write per log in flight; what gathers meanwhile goes out together. A failed one is tried
-//! again from the same place, so a log's file never has a hole below its end.
+//! Each log has at most one write in flight, and batches that arrive meanwhile are written
+//! together. A failed write is retried at the same position, so a segment file never has a hole.
 //!
-//! A log gathers `write_behind_bytes` before it is written: the journal has made its batches
-//! durable, and one write of many small batches costs what one small write costs.
+//! A log buffers `write_behind_bytes` before it is written. The journal has already made the
+//! batches durable, and one write of many small batches costs as much as one small write.
 
 pub(crate) mod removals;
 pub(crate) mod segment_first;
@@ -25,29 +25,29 @@ use crate::store::log::{Folder, Log};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
-/// Logs with a write in flight at most.
+/// Maximum number of logs with a write in flight.
 const WRITES_IN_FLIGHT_MAX: u32 = 64;
-/// Bytes of one segment write, unless one batch is larger.
+/// Maximum size of one segment write, unless a single batch is larger.
 const WRITE_BYTES_MAX: u64 = 1 << 20;
 
-/// Logs that wait to be written, and what is under way.
+/// The write queue and the writes in flight.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Writing {
-    /// Logs with batches (or a folder) to write; the order they became so.
+    /// Logs with batches to write or a directory to create, in FIFO order.
     pub(crate) queue: VecDeque<PartitionId>,
     pub(crate) in_flight: u32,
-    /// A journal write that waits for batches that go to their segments first.
+    /// A journal write that is waiting for its direct segment writes.
     pub(crate) held: Option<Box<HeldWrite>>,
-    /// Bytes of such batches since the last checkpoint began.
+    /// Bytes written directly to segments since the last checkpoint began.
     pub(crate) referred_bytes: u64,
 }
 
 impl Store {
-    /// Puts a log in line for writing, when it has enough to write.
+    /// Queues a log for writing if it has enough unwritten data.
     pub(crate) fn want_write(&mut self, id: PartitionId) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         if log.recent.queued || log.recent.busy {
-            // The end of what is under way asks again.
+            // The log is checked again when the queued or in-flight write completes.
             return;
         }
         let is_there = matches!(log.folder.state, Folder::Present { .. });
@@ -60,7 +60,7 @@ impl Store {
         self.writing.queue.push_back(id);
     }
 
-    /// Puts a log in line for writing, however little it has.
+    /// Queues a log for writing, regardless of how much unwritten data it has.
     pub(crate) fn write_now(&mut self, id: PartitionId) {
         if let Some(log) = self.logs.by_id.get_mut(&id)
             && !log.recent.queued
@@ -70,15 +70,15 @@ impl Store {
         }
     }
 
-    /// Drops the oldest batches from memory until the rest fits; the log of one that is not in its
-    /// segment yet is written now.
+    /// Evicts the oldest cached batches until the cache fits. If an unwritten batch blocks
+    /// eviction, queues its log for writing.
     pub(crate) fn evict(&mut self) {
         if let Some(unwritten) = self.logs.cache.evict(&mut self.logs.by_id) {
             self.write_now(unwritten);
         }
     }
 
-    /// Emits what may be written now.
+    /// Emits the writes and removals that can start now.
     pub(crate) fn write_back(&mut self) {
         if self.retries.at.is_some() || self.faulted {
             return;
@@ -93,12 +93,12 @@ impl Store {
             log.recent.queued = false;
             let occupied = self.removals.folders.contains_key(&log.folder.name);
             if log.folder.state == Folder::Absent && occupied {
-                // A deleted log may have left a folder of the same name; it goes first, and its
-                // end puts this log in line again.
+                // A deleted log's directory with the same name must be removed first. Its removal
+                // queues this log again.
                 continue;
             }
             if log.recent.busy {
-                // Its end puts it in line again.
+                // The completion of the in-flight write queues the log again.
                 continue;
             }
             if let Some(op) = next_op(log) {
@@ -109,7 +109,7 @@ impl Store {
         }
     }
 
-    /// A write, or a step of creating a folder, has ended.
+    /// Handles the result of a segment write or of a step in creating a directory.
     pub(crate) fn write_done(&mut self, now: Timestamp, id: PartitionId, result: &FileResult) {
         self.writing.in_flight = self.writing.in_flight.saturating_sub(1);
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
@@ -117,7 +117,7 @@ impl Store {
         match *result {
             Ok(_) => {
                 advance(log);
-                // Segments below the log's start that waited for this write.
+                // Remove segments below the log start offset that were waiting for this write.
                 for segment in log.move_start(log.log_start) {
                     self.removals.queue.extend(Removal::segment(&log.folder.name, segment.base));
                 }
@@ -134,7 +134,7 @@ impl Store {
     }
 }
 
-/// What a log's next write is; `None` when nothing waits.
+/// Returns a log's next write operation, or `None` if there is nothing to write.
 fn next_op(log: &mut Log) -> Option<FileOp> {
     match log.folder.state {
         Folder::Absent => {
@@ -171,7 +171,7 @@ fn next_op(log: &mut Log) -> Option<FileOp> {
     Some(FileOp::Write { path, position, data, sync: false, lane: Lane::Data })
 }
 
-/// Takes note that what [`next_op`] named was done.
+/// Records that the operation from [`next_op`] has succeeded.
 pub(crate) fn advance(log: &mut Log) {
     match log.folder.state {
         Folder::Absent => log.folder.state = Folder::Bare,

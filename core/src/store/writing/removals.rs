@@ -1,7 +1,8 @@
-//! Files that are no more, out of the way.
+//! Removes the files of deleted logs and segments.
 //!
-//! No file goes before the turn is durable that explains it: the last checkpoint may still speak of
-//! the file. With `durability=os` a sync goes before removals, one for all that wait by then.
+//! A file is not removed until the turn that deletes it is durable, because the last checkpoint may
+//! still reference it. With `durability=os`, one sync precedes all the removals queued at that
+//! time.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
@@ -16,34 +17,34 @@ use crate::store::log::sync_set::SyncSet;
 use crate::time::Timestamp;
 use crate::types::{Offset, TopicId};
 
-/// What is to be removed, in order.
+/// The queue of removals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Removals {
     pub(crate) queue: VecDeque<Removal>,
-    /// Folders among them, and how often.
+    /// The directories in the queue, with the number of times that each occurs.
     pub(crate) folders: BTreeMap<String, u32>,
-    /// The first one, or a sync before it, is under way.
+    /// The first removal, or the sync before it, is in flight.
     busy: bool,
-    /// How many of the first ones have durable turns (`durability=os`).
+    /// Number of leading removals whose turns are durable (`durability=os`).
     pub(crate) explained: usize,
 }
 
-/// Something to be removed.
+/// A file or directory to remove.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Removal {
-    /// For a folder: the deleted log's topic id, and the folder.
+    /// For a directory: the deleted log's topic id and the directory name.
     pub(crate) folder: Option<(TopicId, String)>,
     op: FileOp,
 }
 
 impl Removal {
-    /// A deleted log's folder.
+    /// Creates the removal of a deleted log's directory.
     pub(crate) fn folder(topic_id: TopicId, folder: String) -> Self {
         let op = FileOp::RemoveFolder { folder: FilePath::from(folder.as_str()) };
         Self { folder: Some((topic_id, folder)), op }
     }
 
-    /// A segment's files.
+    /// Creates the removals of a segment's files.
     pub(crate) fn segment(folder: &str, base: Offset) -> impl Iterator<Item = Self> {
         SEGMENT_KINDS.into_iter().map(move |kind| Self {
             folder: None,
@@ -53,7 +54,7 @@ impl Removal {
 }
 
 impl Store {
-    /// Puts a deleted log's folder in line to be removed.
+    /// Queues the removal of a deleted log's directory.
     pub(crate) fn remove_folder(&mut self, removal: Removal) {
         if let Some((_, folder)) = &removal.folder {
             let count = self.removals.folders.entry(folder.clone()).or_default();
@@ -62,7 +63,7 @@ impl Store {
         self.removals.queue.push_back(removal);
     }
 
-    /// Emits the next removal, or the sync that has to go before it.
+    /// Emits the next removal, or the sync that must precede it.
     pub(super) fn remove_next(&mut self) {
         let Some(removal) = self.removals.queue.front().filter(|_| !self.removals.busy) else {
             return;
@@ -83,16 +84,16 @@ impl Store {
         }
     }
 
-    /// The sync before this many removals has ended.
+    /// Handles the result of the sync that precedes `removals` removals.
     pub(crate) fn removal_sync_done(&mut self, removals: usize, result: &FileResult) {
         self.removals.busy = false;
         match *result {
             Ok(_) => self.removals.explained = removals,
-            Err(error) => self.fault(format!("a sync before a removal failed: {error}")),
+            Err(error) => self.fault(format!("sync failed before removing files: {error}")),
         }
     }
 
-    /// A removal has ended.
+    /// Handles the result of a removal.
     pub(crate) fn removal_done(&mut self, now: Timestamp, result: &FileResult) {
         self.removals.busy = false;
         match *result {
@@ -107,7 +108,7 @@ impl Store {
         }
     }
 
-    /// A log of that name that waited for it may have its folder now.
+    /// Queues any log that was waiting for this directory name to become free.
     fn folder_removed(&mut self, folder: &str) {
         if let Some(count) = self.removals.folders.get_mut(folder) {
             *count -= 1;

@@ -1,20 +1,23 @@
-//! Large batches go to their segments first, and the journal only refers to them.
+//! Direct writes: large batches are written to their segments first, and the journal stores only
+//! references to them.
 //!
-//! What is large would otherwise be written twice, and fill the journal so fast that appends wait
-//! for checkpoints. The order is: the batches of a group of turns into their segments; when all of
-//! that is done (with `fsync`: durable), the group's frames into the journal; then the group is
-//! persisted. A crash before the frames leaves bytes behind the log's end, as any write behind it
-//! may. At a start every batch that the journal refers to is read and checked before it counts
-//! (`start::references`).
+//! Otherwise large batches would be written twice and fill the journal so fast that appends would
+//! wait for checkpoints. First the batches of a group of turns are written to their segments (and
+//! synced, with `fsync`). Then the group's frames are written to the journal, which persists the
+//! group. A crash before the frames are written only leaves bytes after the log end offset, as any
+//! segment write may. Recovery reads and verifies every referenced batch before accepting it
+//! (`recovery::references`).
 //!
 //! Rules:
-//! * Since the last durable checkpoint a log's batches are first all in the journal, then all in the
-//!   segment, markers and small ones too: a start has to put together one stretch of each.
-//! * The first kind lies in one segment, the checkpoint's last: where it lies needs no saying.
-//! * Such a write takes along what the log has not written yet, so a file never has a hole.
-//! * A log begins with it only when it is clear which segment those in the journal lie in: the one that a
-//!   durable checkpoint ends in, or the first one of a log that never had another. The broker's own
-//!   logs are not; their batches are small.
+//! * After the last durable checkpoint, a log has one run of journaled batches followed by one run
+//!   of directly written batches, which includes markers and small batches. Recovery only has to
+//!   join these two runs.
+//! * The journaled run lies within the checkpoint's last segment, so its position need not be
+//!   recorded.
+//! * A direct write includes the log's unwritten batches, so a file never has a hole.
+//! * A log switches to direct writes only if the segment of its journaled batches is unambiguous:
+//!   the last segment of a durable checkpoint, or the first segment of a log that has never rolled.
+//!   Internal topics never switch, because their batches are small.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -36,21 +39,21 @@ use crate::store::log::{Folder, Location, Log};
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, TopicName};
 
-/// Of a journal file, what must be used before a log that cannot begin with it yet asks for the
-/// checkpoint that lets it.
+/// Fraction of a journal file that must be used before a checkpoint is requested to let a log
+/// switch to direct writes.
 const ASK_PARTS: u64 = 16;
 
-/// Where one log's batches of a group go.
+/// The direct writes of one log for one group of turns.
 #[derive(Debug)]
 struct Run {
-    /// The segment in front, as it will be when the group is persisted.
+    /// The active segment as it will be once the group is persisted.
     tip: Segment,
     log_start: Offset,
     end: Offset,
     limits: Limits,
     topic: TopicName,
     folder: String,
-    /// Whether no durable checkpoint speaks of the folder, so that its name may not be durable.
+    /// No durable checkpoint includes the directory, so its entry may not be durable.
     is_new: bool,
     writes: Vec<RunWrite>,
 }
@@ -59,12 +62,12 @@ struct Run {
 struct RunWrite {
     location: Location,
     data: Vec<Bytes>,
-    /// Whether the file's name may not be durable.
+    /// Whether the file's directory entry may not be durable.
     creates: bool,
 }
 
 impl Run {
-    /// Goes on where the log ends, with what is not in its file yet.
+    /// Starts at the end of the log, including its unwritten batches.
     fn begin(log: &Log) -> Self {
         let active = log.active();
         let mut tip = Segment::new(active.base);
@@ -87,13 +90,13 @@ impl Run {
         }
     }
 
-    /// Takes a batch in and says where it will be: by the rules of [`Log::append`].
+    /// Adds a batch and returns its future location, following the rules of [`Log::append`].
     fn add(&mut self, block: &Block) -> Location {
         let (header, size) = (&block.header, block.size());
         if let Some(new) = self.limits.roll(&self.tip, header, size) {
             self.tip = new;
         }
-        // Its indexes are made when the batch is in the log.
+        // The indexes are built when the batch is appended to the log.
         let position = self.tip.add(header, size, u32::MAX);
         let location = Location { segment: self.tip.base, position };
         self.end = block.end();
@@ -109,7 +112,8 @@ impl Run {
         location
     }
 
-    /// The log's start moves: with nothing left the segment is closed, as [`Log::move_start`] does.
+    /// Advances the log start offset, rolling the segment if no records remain, as
+    /// [`Log::move_start`] does.
     fn move_start(&mut self, offset: Offset) {
         self.log_start = self.log_start.max(offset.min(self.end));
         if let Some(new) = self.tip.closed_at(self.log_start, self.end) {
@@ -118,23 +122,23 @@ impl Run {
     }
 }
 
-/// The logs whose batches of a group go to their segments first.
+/// Plans the direct writes of a group of turns.
 #[derive(Debug)]
 pub(crate) struct SegmentFirst<'a> {
     logs: &'a BTreeMap<PartitionId, Log>,
     min_bytes: u64,
     runs: BTreeMap<PartitionId, Run>,
-    /// There is a log that could begin with it behind a checkpoint.
+    /// A log could switch to direct writes after a checkpoint.
     is_wanted: bool,
 }
 
 impl<'a> SegmentFirst<'a> {
-    /// Batches from `min_bytes` on are large.
+    /// Creates a planner that treats batches of at least `min_bytes` as large.
     pub(crate) const fn new(logs: &'a BTreeMap<PartitionId, Log>, min_bytes: u64) -> Self {
         Self { logs, min_bytes, runs: BTreeMap::new(), is_wanted: false }
     }
 
-    /// Puts references in place of the batches of a group of turns that go to their segments first.
+    /// Replaces the directly written batches in a group of turns with references.
     fn refer(&mut self, turns: &mut [Turn]) {
         turns.iter().for_each(|turn| self.choose(&turn.entries));
         if !self.runs.is_empty() {
@@ -142,7 +146,7 @@ impl<'a> SegmentFirst<'a> {
         }
     }
 
-    /// Chooses the logs whose batches do so.
+    /// Selects the logs that use direct writes.
     fn choose(&mut self, entries: &[Entry]) {
         for entry in entries {
             let Entry::Append { id, block } = entry else { continue };
@@ -160,7 +164,7 @@ impl<'a> SegmentFirst<'a> {
         }
     }
 
-    /// Says of one turn's batches where they will be.
+    /// Assigns locations to one turn's batches and replaces them with references.
     fn locate(&mut self, entries: &mut [Entry]) {
         for entry in entries {
             match entry {
@@ -187,8 +191,8 @@ impl<'a> SegmentFirst<'a> {
     }
 }
 
-/// Whether a start can tell where batches lie that are in the journal: in the last segment that a
-/// durable checkpoint knows, or, whether one knows the log or not, in the only one it ever had.
+/// Returns whether recovery can locate the log's journaled batches. They must be in the last
+/// segment of a durable checkpoint, or in the only segment that the log has ever had.
 fn is_known(log: &Log) -> bool {
     let base = log.active().base;
     let is_first = base == 0 && log.segments.len() == 1;
@@ -199,22 +203,22 @@ fn is_known(log: &Log) -> bool {
     is_there && !log.offline && (is_first || log.durable.base == Some(base))
 }
 
-/// A group whose frames wait until its batches are in their segments.
+/// A journal write that is deferred until its batches are in their segments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct HeldWrite {
     journal: FileOp,
-    /// The logs, and the last segment of each that is written to.
+    /// The logs being written, each with the last segment written to.
     logs: BTreeMap<PartitionId, Offset>,
-    /// Folders that got a file and are to be synced behind the writes.
+    /// Directories with a new file, to be synced after the writes.
     folders: BTreeSet<FilePath>,
-    /// It has come to them.
+    /// The directory syncs have begun.
     pub(crate) syncs_folders: bool,
     left: usize,
     failed: Option<FileError>,
 }
 
 impl Store {
-    /// Emits the next journal write, behind the batches that go to their segments first.
+    /// Emits the next journal write, after its direct segment writes if it has any.
     pub(crate) fn write_journal(&mut self) {
         let mut first = SegmentFirst::new(&self.logs.by_id, self.config.place_bytes_min);
         let max_bytes = self.config.journal_write_bytes;
@@ -272,12 +276,13 @@ impl Store {
         }
     }
 
-    /// One of the writes in front of a group's frames, or a sync of a folder, has ended.
+    /// Handles the result of a direct write or of a directory sync that precedes a journal write.
     pub(crate) fn segment_first_done(&mut self, now: Timestamp, result: &FileResult) {
         let Some(held) = self.writing.held.as_mut() else { return };
         held.left = held.left.saturating_sub(1);
         if let Err(error) = *result {
-            // Of two failures the one that is not of a full disk tells more.
+            // If several operations fail, prefer an error other than `NoSpace`, because it is more
+            // severe.
             held.failed = held.failed.filter(|known| *known != FileError::NoSpace).or(Some(error));
         }
         if held.left > 0 {
@@ -320,7 +325,7 @@ impl Store {
         }
     }
 
-    /// Takes a batch into memory that is in its segment, and persisted by now.
+    /// Applies a directly written batch to the in-memory log once its turn is persisted.
     pub(crate) fn apply_referred(&mut self, id: PartitionId, location: Location, block: Block) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         self.logs.cache.added(id, &block);
@@ -334,9 +339,9 @@ impl Store {
         self.evict();
     }
 
-    /// Whether the journal refers to so much that a start after a crash, which reads it again, would
-    /// take long.
-    /// With `durability=os` that is later: nothing but a checkpoint's sync keeps the disk busy then.
+    /// Returns whether the journal references so much data that verifying it after a crash would
+    /// take long. The limit is higher with `durability=os`, where a checkpoint's sync is the only
+    /// thing that keeps the disk busy.
     pub(crate) const fn much_is_referred(&self) -> bool {
         let journal_files = match self.config.durability {
             Durability::Fsync => 4,
@@ -345,13 +350,12 @@ impl Store {
         self.writing.referred_bytes > self.config.journal_bytes.saturating_mul(journal_files)
     }
 
-    /// A write of the journal, or one that it waited for, failed.
+    /// Handles the failure of a journal write, or of a direct write that preceded it.
     pub(crate) fn journal_write_failed(&mut self, error: FileError) {
-        // A write is followed by a sync; which of them failed the system does not say, so the worse
-        // is assumed.
+        // A combined write and sync does not report which part failed, so assume that the sync did.
         if error != FileError::NoSpace && self.config.durability == Durability::Fsync {
             self.journal.fail(StorageError::Io);
-            self.fault(String::from("a write and sync of the journal failed"));
+            self.fault(String::from("failed to write and sync the journal"));
         } else {
             mark!(StoreWriteFailed);
             if error != FileError::NoSpace {
@@ -363,7 +367,7 @@ impl Store {
 }
 
 impl HeldWrite {
-    /// Whether it writes to this log.
+    /// Returns whether the given log is being written.
     pub(crate) fn is_of(&self, id: PartitionId) -> bool {
         self.logs.contains_key(&id)
     }

@@ -1,10 +1,10 @@
-//! One access control entry, and what finds some of them.
+//! ACL entries and ACL filters.
 
 use alloc::sync::Arc;
 
-/// The one name of a resource of the type [`ResourceType::Cluster`].
+/// The only valid name for a resource of type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// The literal name that stands for all.
+/// The literal name that matches every resource.
 pub(super) const EVERY_NAME: &str = "*";
 
 macro_rules! codes {
@@ -14,16 +14,17 @@ macro_rules! codes {
         pub enum $name { $($(#[doc = $variant_doc])+ $variant = $code,)+ }
 
         impl $name {
-            /// All of them.
+            /// All variants.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// Reads Kafka's number for it; `None` for one that an entry cannot have.
+            /// Converts from Kafka's numeric code. Returns `None` for a code that is not valid in
+            /// an ACL.
             #[must_use]
             pub const fn from_code(code: i8) -> Option<Self> {
                 match code { $($code => Some(Self::$variant),)+ _ => None }
             }
 
-            /// Kafka's number for it.
+            /// Returns Kafka's numeric code.
             #[must_use]
             pub const fn code(self) -> i8 {
                 self as i8
@@ -33,7 +34,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What is guarded.
+    /// The type of resource that an ACL applies to.
     ResourceType {
         /// A topic.
         Topic = 2,
@@ -45,25 +46,25 @@ codes! {
         TransactionalId = 5,
         /// A delegation token.
         DelegationToken = 6,
-        /// A user whose tokens are spoken of.
+        /// A user, as the owner of delegation tokens.
         User = 7,
     }
 }
 
 codes! {
-    /// How an entry's name is read.
+    /// The way an ACL's name is matched against resource names.
     PatternType {
-        /// It is the resource's name; `*` is every name.
+        /// Matches the exact name; `*` matches every name.
         Literal = 3,
-        /// The resource's name begins with it.
+        /// Matches every name that starts with the ACL's name.
         Prefixed = 4,
     }
 }
 
 codes! {
-    /// What is done with a resource.
+    /// An operation on a resource.
     Operation {
-        /// Any of the others.
+        /// Matches every operation.
         All = 2,
         /// Kafka's READ.
         Read = 3,
@@ -77,7 +78,7 @@ codes! {
         Alter = 7,
         /// Kafka's DESCRIBE.
         Describe = 8,
-        /// Kafka's CLUSTER_ACTION: what brokers do among themselves.
+        /// Kafka's CLUSTER_ACTION: inter-broker requests.
         ClusterAction = 9,
         /// Kafka's DESCRIBE_CONFIGS.
         DescribeConfigs = 10,
@@ -95,66 +96,67 @@ codes! {
 }
 
 codes! {
-    /// What an entry says.
+    /// The permission type of an ACL.
     Permission {
-        /// No.
+        /// Denies the operation.
         Deny = 2,
-        /// Yes.
+        /// Allows the operation.
         Allow = 3,
     }
 }
 
-/// One access control entry.
+/// An access control entry bound to a resource pattern (Kafka's `AclBinding`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Acl {
-    /// The type of what is guarded.
+    /// The resource type.
     pub resource: ResourceType,
-    /// Its name, or the beginning of it.
+    /// The resource name or name prefix.
     pub name: Arc<str>,
-    /// Which of the two.
+    /// Whether `name` is a literal name or a prefix.
     pub pattern: PatternType,
-    /// Whom it is about; `User:*` is everybody.
+    /// The principal; `User:*` matches every principal.
     pub principal: Arc<str>,
-    /// Where they come from: an address, a network as `10.0.0.0/8`, or `*`.
+    /// The client host: an IP address, a CIDR range such as `10.0.0.0/8`, or `*`.
     pub host: Arc<str>,
-    /// What they do.
+    /// The operation.
     pub operation: Operation,
-    /// Whether they may.
+    /// Whether the operation is allowed or denied.
     pub permission: Permission,
 }
 
-/// Which patterns a filter finds.
+/// The resource patterns that a filter matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatternFilter {
-    /// All with that name.
+    /// Patterns of any type with exactly the filter's name.
     Any,
-    /// All that a resource of that name falls under.
+    /// All patterns that apply to a resource with the filter's name: literal, wildcard and
+    /// prefixed.
     Match,
-    /// Those of one type.
+    /// Patterns of the given type with exactly the filter's name.
     One(PatternType),
 }
 
-/// Finds entries; `None` finds any.
+/// A filter over ACLs. A field that is `None` matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclFilter {
-    /// The type of what is guarded.
+    /// The resource type.
     pub resource: Option<ResourceType>,
-    /// Its name.
+    /// The resource name.
     pub name: Option<Arc<str>>,
-    /// How the name is compared.
+    /// The way the name is compared.
     pub pattern: PatternFilter,
-    /// Whom it is about.
+    /// The principal.
     pub principal: Option<Arc<str>>,
-    /// Where they come from.
+    /// The client host.
     pub host: Option<Arc<str>>,
-    /// What they do.
+    /// The operation.
     pub operation: Option<Operation>,
-    /// Whether they may.
+    /// The permission type.
     pub permission: Option<Permission>,
 }
 
 impl AclFilter {
-    /// Whether it finds an entry.
+    /// Returns whether the filter matches `acl`.
     #[must_use]
     pub fn finds(&self, acl: &Acl) -> bool {
         let is = |wanted: &Option<Arc<str>>, given: &str| {

@@ -1,9 +1,10 @@
-//! How access control entries are read: the rules of Apache Kafka's `StandardAuthorizer`.
+//! ACL evaluation, following the rules of Apache Kafka's `StandardAuthorizer`.
 //!
-//! * A denial goes over everything that allows, but for super users.
-//! * Without an entry that allows, nothing is allowed; with `allow.everyone.if.no.acl.found`, what no
-//!   entry speaks of.
-//! * Who may read, write, delete or alter may also describe. A denial implies nothing of the kind.
+//! * DENY takes precedence over ALLOW. Super users bypass both.
+//! * An operation is denied unless an ACL allows it. With `allow.everyone.if.no.acl.found`, all
+//!   operations are allowed on a resource that has no ACLs.
+//! * Allowing READ, WRITE, DELETE or ALTER implies DESCRIBE, and allowing ALTER_CONFIGS implies
+//!   DESCRIBE_CONFIGS. A DENY implies no other operation.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -16,57 +17,57 @@ use super::{
     Acl, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, Principal, ResourceType, host,
 };
 
-/// Everybody, as entries name them.
+/// The ACL principal that matches every principal.
 const EVERYBODY: &str = "User:*";
 
-/// Who asks for something, and from where.
+/// The principal and client address of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Who {
-    /// Who it is.
+    /// The authenticated principal.
     pub principal: Principal,
-    /// Its address.
+    /// The client's IP address.
     pub host: Arc<str>,
 }
 
-/// What somebody wants to do something with.
+/// The resource that an operation is authorized against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource<'a> {
-    /// Its type.
+    /// The resource type.
     pub kind: ResourceType,
-    /// Its name.
+    /// The resource name.
     pub name: &'a str,
 }
 
 impl<'a> Resource<'a> {
-    /// The cluster.
+    /// The cluster resource.
     pub const CLUSTER: Self = Resource { kind: ResourceType::Cluster, name: CLUSTER_NAME };
 
-    /// A topic.
+    /// Returns a topic resource.
     #[must_use]
     pub const fn topic(name: &'a str) -> Self {
         Resource { kind: ResourceType::Topic, name }
     }
 
-    /// A group.
+    /// Returns a group resource.
     #[must_use]
     pub const fn group(name: &'a str) -> Self {
         Resource { kind: ResourceType::Group, name }
     }
 
-    /// A transactional id.
+    /// Returns a transactional id resource.
     #[must_use]
     pub const fn transactional_id(name: &'a str) -> Self {
         Resource { kind: ResourceType::TransactionalId, name }
     }
 }
 
-/// Entries on one name.
+/// The ACLs of one resource pattern, keyed by id.
 type OfName = BTreeMap<u128, Acl>;
 
-/// All access control entries.
+/// All ACLs, indexed by id and by resource pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Acls {
-    /// What each entry is on.
+    /// The resource pattern of each ACL, keyed by id.
     ids: BTreeMap<u128, (ResourceType, PatternType, Arc<str>)>,
     by_name: BTreeMap<(ResourceType, PatternType), BTreeMap<Arc<str>, OfName>>,
 }
@@ -86,38 +87,39 @@ impl Acls {
     pub(super) fn remove(&mut self, id: u128) {
         let Some((resource, pattern, name)) = self.ids.remove(&id) else { return };
         let names = self.by_name.get_mut(&(resource, pattern));
-        let names = names.expect("what has an id is also found by its name");
-        let entries = names.get_mut(&name).expect("what has an id is also found by its name");
+        let names = names.expect("an ACL in the id index is also in the name index");
+        let entries =
+            names.get_mut(&name).expect("an ACL in the id index is also in the name index");
         entries.remove(&id);
         if entries.is_empty() {
             names.remove(&name);
         }
     }
 
-    /// All entries with their ids, by type, pattern and name.
+    /// Returns all ACLs with their ids, ordered by resource type, pattern type and name.
     pub fn iter(&self) -> impl Iterator<Item = (u128, &Acl)> {
         let names = self.by_name.values().flat_map(BTreeMap::values);
         names.flatten().map(|(id, acl)| (*id, acl))
     }
 
-    /// How many there are.
+    /// Returns the number of ACLs.
     #[must_use]
     pub fn len(&self) -> usize {
         self.ids.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no ACLs.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ids.is_empty()
     }
 
-    /// The entries that a filter finds.
+    /// Returns the ACLs that match `filter`.
     pub fn find<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = (u128, &'a Acl)> {
         self.iter().filter(|(_, acl)| filter.finds(acl))
     }
 
-    /// Whether there is such an entry already.
+    /// Returns whether an identical ACL exists.
     #[must_use]
     pub fn contains(&self, acl: &Acl) -> bool {
         let names = self.by_name.get(&(acl.resource, acl.pattern));
@@ -130,7 +132,7 @@ impl Acls {
         self.on(Resource::topic(name))
     }
 
-    /// The entries that a resource falls under.
+    /// Returns the ACLs whose pattern matches `resource`.
     fn on<'a>(&'a self, resource: Resource<'a>) -> impl Iterator<Item = &'a Acl> {
         let literal = self.by_name.get(&(resource.kind, PatternType::Literal));
         let every = (resource.name != EVERY_NAME).then_some(EVERY_NAME);
@@ -142,12 +144,12 @@ impl Acls {
     }
 }
 
-/// The names in a map that a name begins with, longest first: each step looks up one place of the map,
-/// however many names lie between.
+/// An iterator over the map entries whose key is a prefix of `name`, longest first. Each step is a
+/// single map lookup, regardless of how many keys it skips.
 struct Prefixes<'a> {
     name: &'a str,
     names: &'a BTreeMap<Arc<str>, OfName>,
-    /// None above it is left.
+    /// The upper bound of the keys that remain to be searched; `None` once the search has finished.
     below: Option<Bound<&'a str>>,
 }
 
@@ -171,7 +173,7 @@ impl<'a> Iterator for Prefixes<'a> {
                 self.below = Some(Bound::Excluded(found));
                 return Some(entries);
             }
-            // What both begin with is the longest prefix that may still come.
+            // No remaining match can be longer than the common prefix of the two names.
             let alike = self.name.chars().zip(found.chars()).take_while(|(a, b)| a == b);
             let length = alike.map(|(a, _)| a.len_utf8()).sum::<usize>();
             self.below = Some(Bound::Included(&self.name[..length]));
@@ -179,23 +181,23 @@ impl<'a> Iterator for Prefixes<'a> {
     }
 }
 
-/// The settings of Apache Kafka's `StandardAuthorizer`.
+/// An authorizer with the configuration of Apache Kafka's `StandardAuthorizer`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Authorizer {
-    /// `super.users`: they may do everything.
+    /// `super.users`: principals that are allowed every operation.
     pub super_users: BTreeSet<String>,
     /// `allow.everyone.if.no.acl.found`.
     pub allow_everyone_if_no_acl_found: bool,
 }
 
 impl Authorizer {
-    /// Whether somebody may do everything.
+    /// Returns whether the principal is a super user.
     #[must_use]
     pub fn is_super_user(&self, who: &Who) -> bool {
         self.super_users.contains(who.principal.as_str())
     }
 
-    /// Whether somebody may do something with a resource.
+    /// Returns whether the principal is authorized to perform `operation` on the resource.
     #[must_use]
     pub fn may(&self, acls: &Acls, who: &Who, operation: Operation, on: Resource<'_>) -> bool {
         if self.is_super_user(who) {
@@ -216,7 +218,8 @@ impl Authorizer {
         allowed || (!spoken_of && self.allow_everyone_if_no_acl_found)
     }
 
-    /// Whether somebody may do something with any resource of a type, whichever it is.
+    /// Returns whether the principal is authorized to perform `operation` on at least one resource
+    /// of the given type (Kafka's `authorizeByResourceType`).
     #[must_use]
     pub fn may_any(
         &self,
@@ -225,8 +228,8 @@ impl Authorizer {
         operation: Operation,
         kind: ResourceType,
     ) -> bool {
-        // Super users may, whatever is denied; so may everybody where nothing is spoken of. Apache
-        // Kafka asks by this name, too.
+        // Covers super users, who bypass DENY ACLs, and `allow.everyone.if.no.acl.found`. Apache
+        // Kafka probes with the same dummy resource name.
         if self.may(acls, who, operation, Resource { kind, name: "hardcode" }) {
             return true;
         }

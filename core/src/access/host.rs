@@ -1,20 +1,21 @@
-//! Where a client comes from, as access control entries name it.
+//! Matches client addresses against the host field of an ACL.
 
 use core::net::IpAddr;
 
-/// Whether an entry can have this host: `*`, an address, or a network whose bits are counted
-/// (`10.0.0.0/8`). As in Apache Kafka anything without a slash goes, and then is no client's.
+/// Returns whether `text` is a valid ACL host: `*`, an IP address or a CIDR range (`10.0.0.0/8`).
+/// As in Apache Kafka, any other non-empty string without a slash is also accepted, but matches no
+/// client.
 #[must_use]
 pub fn is_host_pattern(text: &str) -> bool {
     !text.is_empty() && (!text.contains('/') || network(text).is_some())
 }
 
-/// Whether a client's address falls under an entry's host.
+/// Returns whether a client's address matches an ACL's host pattern.
 pub(super) fn matches(pattern: &str, host: &str) -> bool {
     pattern == "*" || pattern == host || is_same(pattern, host) || is_within(pattern, host)
 }
 
-/// An address of IPv6 can be written in many ways, and Java's is not ours.
+/// Compares IPv6 addresses by value, because Java and Rust format the same address differently.
 fn is_same(pattern: &str, host: &str) -> bool {
     pattern.contains(':') && pattern.parse::<IpAddr>().is_ok_and(|one| host.parse() == Ok(one))
 }
@@ -37,7 +38,7 @@ fn is_within(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// An address and how many of its bits count.
+/// Parses a CIDR range into its address and prefix length.
 fn network(text: &str) -> Option<(IpAddr, u32)> {
     let (address, length) = text.split_once('/')?;
     let address: IpAddr = address.parse().ok()?;
@@ -52,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_holds_the_addresses_that_begin_like_it() {
+    fn cidr_range_matches_addresses_with_its_prefix() {
         let table = [
             ("*", "10.1.2.3", true),
             ("10.1.2.3", "10.1.2.3", true),
@@ -74,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_that_cannot_be_is_no_host() {
+    fn invalid_cidr_range_is_rejected_as_host_pattern() {
         for text in ["", "10.0.0.0/33", "10.0.0/8", "10.0.0.0/", "10.0.0.0/+8", "::/129", "host/8"]
         {
             assert!(!is_host_pattern(text), "{text}");

@@ -1,10 +1,10 @@
-//! Who may do what: access control entries and how Apache Kafka's `StandardAuthorizer` reads them,
-//! and the SCRAM credentials that clients log in with.
+//! ACLs, their evaluation (following Apache Kafka's `StandardAuthorizer`), and SCRAM credentials.
 //!
 //! # Rules
-//! * What is kept here is an image of the metadata log: it changes only in [`Access::replay`].
-//! * Who a client is comes from outside ([`Principal`]); what it may do is decided here alone, by
-//!   [`Authorizer`].
+//! * The state in this module is an image of the metadata log. It changes only in
+//!   [`Access::replay`].
+//! * The driver authenticates a client and supplies its [`Principal`]. All authorization decisions
+//!   are made by [`Authorizer`].
 
 mod acl;
 mod authorizer;
@@ -27,22 +27,22 @@ pub use self::principal::Principal;
 pub use self::records::{AccessRecord, handles};
 pub use self::scram::{ScramCredential, ScramMechanism};
 
-/// What the metadata log says of access.
+/// The ACLs and SCRAM credentials recorded in the metadata log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Access {
-    /// The access control entries.
+    /// The ACLs.
     pub acls: Acls,
     users: BTreeMap<(Arc<str>, ScramMechanism), ScramCredential>,
 }
 
 impl Access {
-    /// Nothing yet.
+    /// Creates an image with no ACLs and no credentials.
     #[must_use]
     pub const fn new() -> Self {
         Self { acls: Acls::new(), users: BTreeMap::new() }
     }
 
-    /// Takes a persisted record.
+    /// Applies a persisted record.
     pub fn replay(&mut self, record: AccessRecord) {
         match record {
             AccessRecord::Acl { id, acl } => self.acls.insert(id, acl),
@@ -56,13 +56,13 @@ impl Access {
         }
     }
 
-    /// What a user logs in with by a mechanism.
+    /// Returns a user's SCRAM credential for the given mechanism.
     #[must_use]
     pub fn scram(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         self.users.get(&(Arc::from(user), mechanism))
     }
 
-    /// Everybody who has credentials, by name and mechanism.
+    /// Returns all SCRAM credentials, ordered by user name and mechanism.
     pub fn scram_users(
         &self,
     ) -> impl Iterator<Item = (&Arc<str>, ScramMechanism, &ScramCredential)> {

@@ -1,39 +1,39 @@
-//! Who a client is.
+//! The identity of a client.
 
 use alloc::format;
 use alloc::sync::Arc;
 use core::fmt;
 
-/// Kafka's `KafkaPrincipal`, as it is written: a type, a colon and a name (`User:alice`).
+/// Kafka's `KafkaPrincipal` in string form: a type, a colon and a name (`User:alice`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal(Arc<str>);
 
 impl Principal {
-    /// A user by name.
+    /// Returns the principal `User:<name>`.
     #[must_use]
     pub fn user(name: &str) -> Self {
         Self(Arc::from(format!("User:{name}")))
     }
 
-    /// Who has not logged in.
+    /// Returns the principal of an unauthenticated client, `User:ANONYMOUS`.
     #[must_use]
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }
 
-    /// Reads one as it is written; `None` without a type.
+    /// Parses `<type>:<name>`. Returns `None` if the type is missing.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         text.find(':').is_some_and(|at| at > 0).then(|| Self(Arc::from(text)))
     }
 
-    /// Type and name.
+    /// Returns the full `<type>:<name>` string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The name alone.
+    /// Returns the name without the type.
     #[must_use]
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, name)| name)

@@ -1,5 +1,5 @@
-//! The records of the metadata log that speak of access, in Kafka's KRaft schemas. Persisted: never
-//! renumber.
+//! ACL and SCRAM records of the metadata log, in Kafka's KRaft schemas. The record type numbers are
+//! persisted and must never change.
 
 use alloc::sync::Arc;
 
@@ -16,26 +16,26 @@ const ACL: u32 = 18;
 const REMOVE_ACL: u32 = 19;
 const REMOVE_SCRAM: u32 = 22;
 
-/// One record that speaks of access; all are of version 0.
+/// An ACL or SCRAM metadata record. All records have version 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AccessRecord {
     /// Kafka's `AccessControlEntryRecord`.
     Acl {
-        /// Names it in its removal.
+        /// The id that a later removal refers to.
         id: u128,
-        /// The entry.
+        /// The ACL.
         acl: Acl,
     },
     /// Kafka's `RemoveAccessControlEntryRecord`.
     RemoveAcl {
-        /// The entry's id.
+        /// The id of the ACL to remove.
         id: u128,
     },
     /// Kafka's `UserScramCredentialRecord`.
     Scram {
         /// The user's name.
         user: Arc<str>,
-        /// What the credential is for.
+        /// The SCRAM mechanism.
         mechanism: ScramMechanism,
         /// The credential.
         credential: ScramCredential,
@@ -44,19 +44,19 @@ pub enum AccessRecord {
     RemoveScram {
         /// The user's name.
         user: Arc<str>,
-        /// What the credential was for.
+        /// The SCRAM mechanism.
         mechanism: ScramMechanism,
     },
 }
 
-/// Whether records of an api key are among these.
+/// Returns whether `api_key` is the record type of an [`AccessRecord`].
 #[must_use]
 pub const fn handles(api_key: u32) -> bool {
     matches!(api_key, SCRAM | ACL | REMOVE_ACL | REMOVE_SCRAM)
 }
 
 impl AccessRecord {
-    /// Writes the record with its frame.
+    /// Encodes the record, including its frame header.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(128);
@@ -99,10 +99,10 @@ impl AccessRecord {
         out.freeze()
     }
 
-    /// Reads a record with its frame.
+    /// Decodes a record, including its frame header.
     ///
     /// # Errors
-    /// When its version is unknown, or the bytes do not hold the record.
+    /// Fails if the version or record type is unknown, or if the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let (frame, api_key) = (reader.uvarint()?, reader.uvarint()?);
@@ -129,7 +129,8 @@ impl AccessRecord {
     }
 }
 
-/// A code of a newer Kafka: the entry cannot be obeyed, so nothing is served by half of it.
+/// Decodes an enum code. An unknown code, written by a newer Kafka, is an error: the entry could
+/// not be enforced, and the broker must not serve requests with only part of it.
 fn code<T>(code: i8, read: impl Fn(i8) -> Option<T>) -> Result<T, RecordFault> {
     read(code).ok_or(RecordFault::UnknownVersion(i32::from(code)))
 }

@@ -1,4 +1,4 @@
-//! What a user logs in with by SCRAM (RFC 5802): never the password itself.
+//! SCRAM credentials (RFC 5802). The password itself is never stored.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -16,10 +16,10 @@ pub enum ScramMechanism {
 }
 
 impl ScramMechanism {
-    /// Both of them.
+    /// All mechanisms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// Reads Kafka's number for it.
+    /// Converts from Kafka's numeric code.
     #[must_use]
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
@@ -29,13 +29,13 @@ impl ScramMechanism {
         }
     }
 
-    /// Kafka's number for it.
+    /// Returns Kafka's numeric code.
     #[must_use]
     pub const fn code(self) -> i8 {
         self as i8
     }
 
-    /// Its name in a SASL handshake.
+    /// Returns the mechanism name used in the SASL handshake.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -44,12 +44,12 @@ impl ScramMechanism {
         }
     }
 
-    /// How often a password is hashed at least.
+    /// The minimum iteration count.
     pub const ITERATIONS_MIN: i32 = 4_096;
-    /// And at most: whoever logs in pays for it.
+    /// The maximum iteration count, which bounds a client's cost of authenticating.
     pub const ITERATIONS_MAX: i32 = 16_384;
 
-    /// The mechanism's hash.
+    /// Hashes `data` with the mechanism's hash function.
     #[must_use]
     pub fn hash(self, data: &[u8]) -> Vec<u8> {
         match self {
@@ -58,7 +58,7 @@ impl ScramMechanism {
         }
     }
 
-    /// The mechanism's keyed hash.
+    /// Computes an HMAC with the mechanism's hash function.
     #[must_use]
     pub fn hmac(self, key: &[u8], data: &[u8]) -> Vec<u8> {
         match self {
@@ -69,26 +69,26 @@ impl ScramMechanism {
 }
 
 fn hmac<M: Mac + KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
-    let mut mac = <M as KeyInit>::new_from_slice(key).expect("a key of any length will do");
+    let mut mac = <M as KeyInit>::new_from_slice(key).expect("HMAC accepts keys of any length");
     mac.update(data);
     mac.finalize().into_bytes().to_vec()
 }
 
-/// What the broker keeps of a password.
+/// The SCRAM credential that the broker stores in place of a password.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ScramCredential {
-    /// What the password was hashed with.
+    /// The salt that the password was hashed with.
     pub salt: Vec<u8>,
-    /// Proves that a client knows the password.
+    /// The key that verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Proves to a client that the broker knows it.
+    /// The key that the broker uses to authenticate itself to the client.
     pub server_key: Vec<u8>,
-    /// How often it was hashed.
+    /// The iteration count.
     pub iterations: i32,
 }
 
 impl ScramCredential {
-    /// Of a password that was salted and hashed, which is how clients send it.
+    /// Derives a credential from a salted password, the form in which clients send it.
     #[must_use]
     pub fn of_salted(
         mechanism: ScramMechanism,
@@ -106,7 +106,7 @@ impl ScramCredential {
     }
 }
 
-/// Keys stay out of logs.
+/// Omits the keys so that they never appear in logs.
 impl fmt::Debug for ScramCredential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramCredential")

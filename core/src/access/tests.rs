@@ -1,4 +1,5 @@
-//! How entries are read, as a list of rules and against the plainest reading of them.
+//! Tests of ACL evaluation: individual rules, and property tests against a naive reference
+//! implementation.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -36,7 +37,7 @@ fn dora() -> Who {
 }
 
 #[test]
-fn a_denial_goes_over_everything_that_allows_but_for_super_users() {
+fn deny_overrides_allow_except_for_super_users() {
     use self::Permission::{Allow, Deny};
     use Operation::Read;
     use PatternType::{Literal, Prefixed};
@@ -49,7 +50,7 @@ fn a_denial_goes_over_everything_that_allows_but_for_super_users() {
 }
 
 #[test]
-fn what_no_entry_speaks_of_is_free_only_if_the_settings_say_so() {
+fn resource_without_acls_is_allowed_only_if_configured() {
     let access = with(&[acl(Permission::Deny, Operation::Read, PatternType::Literal, "orders")]);
     for free in [false, true] {
         let rules = Authorizer { allow_everyone_if_no_acl_found: free, ..Authorizer::default() };
@@ -59,7 +60,7 @@ fn what_no_entry_speaks_of_is_free_only_if_the_settings_say_so() {
 }
 
 #[test]
-fn a_removed_entry_says_nothing_any_more() {
+fn removed_acl_no_longer_grants_access() {
     let mut access = with(&[acl(Permission::Allow, Operation::All, PatternType::Literal, "*")]);
     let may = |access: &Access| {
         Authorizer::default().may(&access.acls, &dora(), Operation::Read, Resource::topic("x"))
@@ -71,8 +72,8 @@ fn a_removed_entry_says_nothing_any_more() {
 }
 
 #[test]
-fn a_password_is_proven_with_the_keys_of_rfc_7677() {
-    // Its example: user "user", password "pencil", and what both sides send.
+fn scram_server_signature_matches_rfc_7677_example() {
+    // The RFC's example exchange, with user "user" and password "pencil".
     let salt = [
         0x5b, 0x6d, 0x99, 0x68, 0x9d, 0x12, 0x35, 0x8e, 0xec, 0xa0, 0x4b, 0x14, 0x12, 0x36, 0xfa,
         0x81,
@@ -114,7 +115,7 @@ fn any_acl() -> impl Strategy<Value = Acl> {
     )
 }
 
-/// Every entry looked at, one after the other.
+/// Reference implementation that scans every ACL.
 fn may_plainly(acls: &[Acl], operation: Operation, name: &str) -> bool {
     let on = |acl: &&Acl| match acl.pattern {
         PatternType::Literal => *acl.name == *name || &*acl.name == "*",
@@ -139,7 +140,7 @@ fn may_plainly(acls: &[Acl], operation: Operation, name: &str) -> bool {
 
 proptest! {
     #[test]
-    fn entries_are_found_by_name_as_by_looking_at_all_of_them(
+    fn indexed_authorization_agrees_with_linear_scan(
         acls in prop::collection::vec(any_acl(), 0..12),
         operation in prop::sample::select(Operation::ALL),
         name in name(),
@@ -150,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn a_match_finds_the_entries_that_a_resource_falls_under(
+    fn match_filter_returns_acls_that_apply_to_the_resource(
         acls in prop::collection::vec(any_acl(), 0..12),
         name in name(),
     ) {
@@ -172,7 +173,7 @@ proptest! {
     }
 
     #[test]
-    fn records_are_read_as_they_were_written(acl in any_acl(), id in any::<u128>(), bytes in any::<Vec<u8>>()) {
+    fn access_records_round_trip(acl in any_acl(), id in any::<u128>(), bytes in any::<Vec<u8>>()) {
         let credential = ScramCredential {
             salt: bytes.clone(), stored_key: bytes.clone(), server_key: bytes, iterations: 4096,
         };
@@ -188,7 +189,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic_the_reader(
+    fn decoding_arbitrary_bytes_does_not_panic(
         kind in prop::sample::select(&[11_u8, 18, 19, 22][..]),
         rest in prop::collection::vec(any::<u8>(), 0..80),
     ) {

@@ -1,5 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls, checked as `AclControlManager` does. Without an authorizer
-//! there is nothing to see or change.
+//! DescribeAcls, CreateAcls and DeleteAcls, validated as in Kafka's `AclControlManager`. Without an
+//! authorizer all three fail with `SECURITY_DISABLED`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -29,12 +29,13 @@ use crate::access::{
 use crate::error::ErrorCode;
 use crate::wire::{Request, Response};
 
-/// Entries that one request may remove (`AclControlManager.MAX_RECORDS_PER_USER_OP`).
+/// The maximum number of ACLs that one request may delete
+/// (`AclControlManager.MAX_RECORDS_PER_USER_OP`).
 const REMOVED_MAX: usize = 10_000;
-/// Kafka's number for any type, operation and permission.
+/// Kafka's code for ANY in the type, operation and permission fields of a filter.
 const ANY: i8 = 1;
 
-/// Code and reason of what is refused.
+/// An error code and its message.
 type Refused = (ErrorCode, String);
 
 fn invalid(reason: impl Into<String>) -> Refused {
@@ -53,7 +54,7 @@ pub(super) fn describe(broker: &mut Broker, context: &Context, request: &Describ
     broker.respond(context.id, Response::DescribeAcls(data));
 }
 
-/// The entries by what they are on.
+/// Returns the matching ACLs, grouped by resource pattern.
 fn found(
     broker: &Broker,
     request: &DescribeAclsRequestData,
@@ -97,7 +98,7 @@ fn text(text: &str) -> KafkaString {
     KafkaString::from(String::from(text))
 }
 
-/// A filter as requests carry it.
+/// An ACL filter in wire form.
 struct Filter<'a> {
     resource: i8,
     name: Option<&'a KafkaString>,
@@ -149,7 +150,7 @@ pub(super) fn create(broker: &mut Broker, context: Context, request: CreateAclsR
     let mut results = Vec::with_capacity(request.creations.len());
     for creation in &request.creations {
         let acl = if has_authorizer { checked(creation) } else { Err(no_authorizer()) };
-        // One that is there already is no error, and is not written again.
+        // Creating an existing ACL succeeds without writing a record.
         if let Ok(acl) = &acl
             && !broker.meta.access().acls.contains(acl)
             && planned.insert(acl.clone())
@@ -169,7 +170,7 @@ pub(super) fn create(broker: &mut Broker, context: Context, request: CreateAclsR
     changes::append_all(broker, context, records, answer);
 }
 
-/// Code and message of a part of a change that ends like that.
+/// Returns the error code and message for one entry, given the outcome of the metadata write.
 fn told(result: &Result<(), Refused>, end: ErrorCode) -> (i16, Option<KafkaString>) {
     match result {
         Err((code, reason)) => (code.code(), Some(KafkaString::from(reason.clone()))),
@@ -204,7 +205,8 @@ fn checked(creation: &AclCreation) -> Result<Acl, Refused> {
         return Err(invalid("Host pattern cannot be null or empty"));
     }
     if !is_host_pattern(host) {
-        let reason = alloc::format!("Invalid CIDR notation '{host}': it is no network");
+        let reason =
+            alloc::format!("Invalid CIDR notation '{host}': expected <address>/<prefix length>");
         return Err(invalid(reason));
     }
     Ok(Acl {
@@ -245,7 +247,7 @@ pub(super) fn delete(broker: &mut Broker, context: Context, request: DeleteAclsR
             let found = broker.meta.access().acls.find(&filter);
             let (ids, acls): (Vec<u128>, Vec<Acl>) =
                 found.map(|(id, acl)| (id, acl.clone())).unzip();
-            // Each is told for every filter that finds it.
+            // An ACL is reported, and therefore counted, once for each filter that matches it.
             told += ids.len();
             if told > REMOVED_MAX {
                 let reason = "Cannot remove more than 10000 acls in a single delete operation.";

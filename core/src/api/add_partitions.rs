@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn: of clients (v0 to v3, one transaction) and of brokers (v4 and v5, several,
-//! maybe only verifying; `docs/protocol.md` §4.2).
+//! AddPartitionsToTxn. Clients send v0 to v3, with one transaction. Brokers send v4 and v5, with
+//! several transactions that may be verify-only (`docs/protocol.md` §4.2).
 
 use alloc::vec::Vec;
 
@@ -23,8 +23,9 @@ use crate::txn::{TxnError, TxnReply, TxnReplyTo};
 use crate::types::TopicPartition;
 use crate::wire::Response;
 
-/// How long a member over a bucket lets a request wait for the markers of the transaction before, in ms.
-/// They take an object's time, and whoever is told to ask again loses more than that.
+/// How long a broker that is backed by a bucket holds a request while the previous transaction's
+/// markers are written, in ms. The markers take one PUT, and a client that gets
+/// `CONCURRENT_TRANSACTIONS` would back off for longer than that.
 const ENDING_MS: u64 = 500;
 
 pub(super) fn handle(
@@ -49,7 +50,8 @@ pub(super) fn handle(
     go_on(broker, context, add);
 }
 
-/// The transaction that a request waits for has moved on, or has taken too long.
+/// Retries a request after the transaction it waits for has changed state, or the wait has timed
+/// out.
 pub(super) fn again(broker: &mut Broker, context: Context, add: DelayedAddPartitions) {
     broker.timers.cancel(add.waits_until, Timer::VerifyAgain(context.id));
     if let Some(ending) = add.transactions.get(add.results.len()) {
@@ -58,14 +60,14 @@ pub(super) fn again(broker: &mut Broker, context: Context, add: DelayedAddPartit
     go_on(broker, context, add);
 }
 
-/// Takes up the next transaction of the request, or answers.
+/// Processes the next transaction of the request, or responds if none is left.
 fn go_on(broker: &mut Broker, context: Context, mut add: DelayedAddPartitions) {
     let version = context.version;
     while let Some(transaction) = add.transactions.get_mut(add.results.len()) {
         let mut partitions = partitions_of(&transaction.topics);
         let mut refusals = refused(broker, version, &partitions);
-        // A word for each partition is told once; one for the whole stands beside all that was
-        // asked.
+        // Per-partition results are reported once per distinct partition. A result for the whole
+        // transaction is repeated for every requested entry, including duplicates.
         if transaction.verify_only || refusals.is_some() {
             let topics = &mut transaction.topics;
             keep_last(topics, |topic| &topic.name, |topic| &mut topic.partitions, |index| *index);
@@ -91,7 +93,8 @@ fn go_on(broker: &mut Broker, context: Context, mut add: DelayedAddPartitions) {
     respond(broker, &context, add);
 }
 
-/// Partitions that may not be added: one bad one spoils the rest (KAFKA-5322).
+/// Returns per-partition errors if any partition cannot be added. One invalid partition fails the
+/// others with `OPERATION_NOT_ATTEMPTED` (KAFKA-5322).
 fn refused(
     broker: &Broker,
     version: i16,
@@ -128,7 +131,7 @@ fn partitions_of(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {
         .collect()
 }
 
-/// The coordinator's word for the transaction in hand.
+/// Handles the coordinator's reply for the current transaction.
 pub(super) fn reply(
     broker: &mut Broker,
     context: Context,
@@ -182,7 +185,7 @@ fn respond(broker: &mut Broker, context: &Context, add: DelayedAddPartitions) {
     broker.respond(context.id, Response::AddPartitionsToTxn(data));
 }
 
-/// The results by topic, in the order of the request; a topic without partitions is there too.
+/// Groups the results by topic, in request order. Topics without partitions are included.
 fn topic_results(
     topics: &[AddPartitionsToTxnTopic],
     results: Vec<(TopicPartition, ErrorCode)>,

@@ -1,5 +1,5 @@
-//! Requests that wait for a change of the metadata: for topics to be created or deleted, or for
-//! another's change to end, before they can be answered or taken up again.
+//! Requests that wait for a metadata change (a topic creation or deletion, or another request's
+//! change) or for start-up, before they are completed or dispatched again.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -9,7 +9,7 @@ use super::context::Context;
 use crate::types::{TopicId, TopicName};
 use crate::wire::Request;
 
-/// A request that waits for a change.
+/// A request that waits for a metadata change.
 #[derive(Clone, Debug)]
 pub(super) struct AfterChange {
     pub(super) context: Context,
@@ -19,55 +19,55 @@ pub(super) struct AfterChange {
 
 #[derive(Clone, Debug)]
 enum Until {
-    /// The creations of these topics are persisted or have failed.
+    /// The creations of these topics have been persisted or have failed.
     Created(Vec<TopicName>),
-    /// The deletions of these topics are persisted or have failed.
+    /// The deletions of these topics have been persisted or have failed.
     Deleted(Vec<TopicId>),
-    /// The change that is under way is persisted or has failed.
+    /// The change in flight has been persisted or has failed.
     Changed,
-    /// The node serves.
+    /// The node has started serving requests.
     Started,
 }
 
-/// What becomes of the request.
+/// The action to take when the wait ends.
 #[derive(Clone, Debug)]
 pub(super) enum Then {
-    /// It is taken up again.
+    /// Dispatch the request again.
     Resume(Box<Request>),
-    /// It is in the purgatory and can be answered.
+    /// Complete the request, which is in the purgatory.
     Answer,
 }
 
 impl AfterChange {
-    /// Takes a request up again when the planned creations of `topics` are decided.
+    /// Dispatches a request again once the pending creations of `topics` have completed.
     pub(super) fn creation(context: Context, request: Request, topics: Vec<TopicName>) -> Self {
         let then = Then::Resume(Box::new(request));
         Self { context, until: Until::Created(topics), then }
     }
 
-    /// Takes a request up when the node serves.
+    /// Dispatches a request once the node has started serving.
     pub(super) fn start(context: Context, request: Request) -> Self {
         let then = Then::Resume(Box::new(request));
         Self { context, until: Until::Started, then }
     }
 
-    /// Takes a request up again when the change that is under way is decided.
+    /// Dispatches a request again once the change in flight has completed.
     pub(super) fn change(context: Context, request: Request) -> Self {
         let then = Then::Resume(Box::new(request));
         Self { context, until: Until::Changed, then }
     }
 
-    /// Answers a CreateTopics when its topics are decided.
+    /// Responds to a CreateTopics request once its creations have completed.
     pub(super) const fn created(context: Context, topics: Vec<TopicName>) -> Self {
         Self { context, until: Until::Created(topics), then: Then::Answer }
     }
 
-    /// Answers a DeleteTopics when its topics are decided.
+    /// Responds to a DeleteTopics request once its deletions have completed.
     pub(super) const fn deleted(context: Context, topics: Vec<TopicId>) -> Self {
         Self { context, until: Until::Deleted(topics), then: Then::Answer }
     }
 
-    /// Whether it has to wait on.
+    /// Returns whether the request must keep waiting.
     pub(super) fn is_open(&self, broker: &Broker) -> bool {
         let meta = &broker.meta;
         match &self.until {
@@ -80,7 +80,7 @@ impl AfterChange {
         }
     }
 
-    /// Whether it has not been looked at yet.
+    /// Returns whether the request has not been dispatched yet.
     pub(super) const fn is_new(&self) -> bool {
         matches!(self.until, Until::Started)
     }

@@ -1,5 +1,5 @@
-//! ApiVersions: what is served, and the finalized features that make clients use transactions v2.
-//! `docs/protocol.md` §1.1 to §1.3.
+//! ApiVersions: the supported API versions, and the finalized features that make clients use
+//! transactions v2. See `docs/protocol.md` §1.1 to §1.3.
 
 use alloc::vec::Vec;
 
@@ -25,7 +25,8 @@ pub(crate) fn handle(broker: &mut Broker, context: &Context, request: &ApiVersio
     broker.respond(context.id, Response::ApiVersions(data));
 }
 
-/// An ApiVersions of an unknown version is told, in v0 form, which versions of it there are.
+/// Responds to an ApiVersions request of an unsupported version with a v0 response that lists the
+/// supported versions of ApiVersions.
 pub(crate) fn unsupported(broker: &mut Broker, context: &Context) {
     let api_keys =
         APIS.iter().filter(|api| api.key == API_VERSIONS).map(api_version).collect::<Vec<_>>();
@@ -75,7 +76,7 @@ fn api_version(api: &crate::wire::ApiRange) -> ApiVersion {
 }
 
 fn answer(broker: &Broker) -> ApiVersionsResponseData {
-    // What is told is what a connection of the same configuration takes.
+    // Advertise exactly the versions that a connection with this configuration accepts.
     let limits = Limits::from(&broker.config);
     let served = |api| ApiVersion { max_version: limits.last_version(api), ..api_version(api) };
     let features = broker.meta.features();
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn software_names_begin_and_end_with_a_letter_or_digit() {
+    fn software_name_must_start_and_end_with_alphanumeric() {
         for good in ["a", "apache-kafka-java", "4.4.0", "A1"] {
             assert!(is_software_name(good), "{good}");
         }

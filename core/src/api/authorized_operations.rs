@@ -1,7 +1,8 @@
-//! What a client may do, as masks of `AclOperation` codes. Without an authorizer everybody may do
-//! whatever there is to do (`AuthHelper.authorizedOperations`, `AclEntry.supportedOperations`).
+//! Authorized operations as bit masks of `AclOperation` codes. Without an authorizer every
+//! operation that the resource type supports is allowed (`AuthHelper.authorizedOperations`,
+//! `AclEntry.supportedOperations`).
 
-/// Nobody asked for them.
+/// The value returned when the client did not request the authorized operations.
 pub(super) const NOT_ASKED: i32 = i32::MIN;
 
 /// READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS.
@@ -20,7 +21,7 @@ const fn mask(operations: &[u8]) -> i32 {
     mask
 }
 
-/// A mask for those who asked.
+/// Returns `operations` if the client requested them, and [`NOT_ASKED`] otherwise.
 pub(super) const fn if_asked(asked: bool, operations: i32) -> i32 {
     if asked { operations } else { NOT_ASKED }
 }
@@ -30,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn masks_are_those_of_apache_kafka_without_an_authorizer() {
+    fn masks_match_kafka_without_an_authorizer() {
         assert_eq!((OF_TOPICS, OF_GROUPS, OF_CLUSTERS), (3_576, 3_400, 8_096));
     }
 }

@@ -1,5 +1,5 @@
-//! Requests that change the metadata: settings, numbers of partitions, features. Each is answered
-//! when its records are persisted, or have failed.
+//! Shared code for requests that write metadata, such as configs, partition counts and features.
+//! The response is sent once the records have been persisted or the write has failed.
 
 use alloc::vec::Vec;
 
@@ -12,7 +12,7 @@ use super::delayed::{Delayed, DelayedChange};
 use crate::error::ErrorCode;
 use crate::wire::Response;
 
-/// Appends a change whose parts are all answered by how it ends.
+/// Appends a change whose entries all get the outcome of the write as their error code.
 pub(super) fn append_all(
     broker: &mut Broker,
     context: Context,
@@ -29,7 +29,8 @@ pub(super) fn append_all(
     append(broker, context, records, change);
 }
 
-/// Appends a change, and lets its request wait for it. Without records it is answered at once.
+/// Appends a change and parks its request until the write completes. Responds immediately if there
+/// are no records.
 pub(super) fn append(
     broker: &mut Broker,
     context: Context,
@@ -45,7 +46,7 @@ pub(super) fn append(
     }
 }
 
-/// The change is persisted or has failed.
+/// Sends the response once the change has been persisted or has failed.
 pub(super) fn respond(
     broker: &mut Broker,
     context: &Context,

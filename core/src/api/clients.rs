@@ -1,4 +1,4 @@
-//! What is open between the broker and its clients.
+//! The state of the API layer: connections, delayed requests, fetch sessions and quotas.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -14,13 +14,13 @@ use crate::io::{ConnId, RequestId};
 use crate::quota::Meters;
 use crate::time::Timestamp;
 
-/// The broker, and beside it what its clients have open.
+/// The broker together with the state of the API layer.
 pub(crate) type Broker = broker::Broker<Clients>;
 
-/// What the driver has said of a connection.
+/// The address and principal of a connection, as reported by the driver.
 #[derive(Clone, Debug)]
 struct Open {
-    /// As Kafka writes it: `/127.0.0.1`.
+    /// The client address in Kafka's format: `/127.0.0.1`.
     host: Arc<str>,
     who: Who,
 }
@@ -32,29 +32,29 @@ impl Default for Open {
     }
 }
 
-/// Requests that wait, fetch sessions, connections.
+/// The state of the API layer: delayed requests, fetch sessions and connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Clients {
     pub(super) purgatory: Purgatory,
     pub(super) fetch_sessions: FetchSessions,
     pub(super) meters: Meters,
     pub(crate) traffic: Traffic,
-    /// How much the driver is to log.
+    /// The log levels for the driver to apply.
     pub(crate) log_levels: LogLevels,
-    /// Until when nothing more is taken from clients that are over a quota.
+    /// Connections that are throttled by a quota, with the time at which each is unmuted.
     pub(super) muted: BTreeMap<ConnId, Timestamp>,
-    /// Without one everybody may do everything.
+    /// The authorizer. Without one, every operation is allowed.
     pub(super) authorizer: Option<Authorizer>,
-    /// Requests of clients with rights, until they are answered.
+    /// Authorization state of in-flight requests, kept until the response is sent.
     pub(super) watched: BTreeMap<RequestId, Watched>,
-    /// Who is behind open connections, as far as the driver has said.
+    /// The open connections that the driver has reported.
     open: BTreeMap<ConnId, Open>,
-    /// What holds for the others.
+    /// The defaults for connections that the driver has not reported.
     unknown: Open,
 }
 
 impl Clients {
-    /// Nobody yet. The ids of fetch sessions are drawn from the entropy.
+    /// Creates an empty state. Fetch session ids are derived from the configured entropy.
     pub(crate) fn new(config: &BrokerConfig) -> Self {
         Self {
             purgatory: Purgatory::default(),
@@ -70,14 +70,14 @@ impl Clients {
         }
     }
 
-    /// A connection was accepted.
+    /// Records a newly accepted connection.
     pub(crate) fn connected(&mut self, conn: ConnId, host: Arc<str>) {
         let open = self.open.entry(conn).or_default();
         open.who.host = Arc::from(host.trim_start_matches('/'));
         open.host = host;
     }
 
-    /// A client has said who it is.
+    /// Records the principal of a connection that has authenticated.
     pub(crate) fn logged_in(&mut self, conn: ConnId, principal: Principal) {
         self.open.entry(conn).or_default().who.principal = principal;
     }
@@ -88,23 +88,24 @@ impl Clients {
         self.watched.retain(|_, watched| watched.conn != conn);
     }
 
-    /// Where a connection comes from, as Kafka writes it; "" when nobody has said.
+    /// Returns a connection's client address in Kafka's format, or "" if the driver has not
+    /// reported it.
     pub(super) fn host(&self, conn: ConnId) -> Arc<str> {
         self.open.get(&conn).map_or_else(|| Arc::from(""), |open| open.host.clone())
     }
 
-    /// Until when nothing more is to be taken from a connection, if its client is over a quota.
+    /// Returns the time at which a connection is unmuted, if it is throttled by a quota.
     pub(crate) fn muted_until(&self, conn: ConnId) -> Option<Timestamp> {
         self.muted.get(&conn).copied()
     }
 
-    /// Who is behind a connection.
+    /// Returns the principal and address of a connection.
     pub(super) fn who(&self, conn: ConnId) -> &Who {
         self.open.get(&conn).map_or(&self.unknown.who, |open| &open.who)
     }
 }
 
-/// Who decides, by the settings; nobody where everybody may do everything.
+/// Builds the configured authorizer, or returns `None` if `authorizer.class.name` is not set.
 fn authorizer(config: &BrokerConfig) -> Option<Authorizer> {
     let AuthorizerClass::Standard = config.authorizer_class_name?;
     Some(Authorizer {

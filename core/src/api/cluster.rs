@@ -1,4 +1,4 @@
-//! Who the cluster is, and who coordinates a key: DescribeCluster, FindCoordinator.
+//! DescribeCluster and FindCoordinator.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 /// DescribeCluster's endpoint type for brokers.
 const BROKERS: i8 = 1;
-/// That for controllers, which are asked elsewhere.
+/// The endpoint type for controllers, which a broker endpoint does not serve.
 const CONTROLLERS: i8 = 2;
 
 pub(crate) fn find_coordinator(
@@ -62,7 +62,7 @@ pub(crate) fn find_coordinator(
     broker.respond(context.id, Response::FindCoordinator(data));
 }
 
-/// Where the coordinator of a key is; `None` when nobody is known to lead its partition.
+/// Returns the coordinator of a key, or `None` if its partition has no known leader.
 fn coordinator(broker: &Broker, key_type: i8, key: &str) -> Option<Member> {
     let to = if key_type == TRANSACTION {
         TopicPartition::new(TRANSACTION_STATE_TOPIC, broker.txn.partition_of(key))
@@ -73,7 +73,7 @@ fn coordinator(broker: &Broker, key_type: i8, key: &str) -> Option<Member> {
     broker.member_of(leader.node)
 }
 
-/// One key's answer: the code, and the coordinator when there is no error.
+/// Returns the error code and the coordinator for one key. On error the coordinator has id -1.
 fn found(broker: &Broker, key_type: i8, key: &str, code: ErrorCode) -> (ErrorCode, Member) {
     let found = if code == ErrorCode::None { coordinator(broker, key_type, key) } else { None };
     let nobody = Member { id: -1, host: String::new(), port: -1 };

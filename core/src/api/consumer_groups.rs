@@ -1,5 +1,4 @@
-//! What members and administrators of consumer groups ask (KIP-848): ConsumerGroupHeartbeat and
-//! ConsumerGroupDescribe.
+//! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848).
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -33,11 +32,11 @@ use crate::meta::GROUP_VERSION;
 use crate::types::{TopicId, TopicName};
 use crate::wire::Response;
 
-/// The type of a member that speaks the classic protocol, and of one that does not.
+/// The member types for the classic protocol and the consumer protocol.
 const MEMBER_CLASSIC: i8 = 0;
 const MEMBER_CONSUMER: i8 = 1;
 
-/// Consumer groups are for clusters whose finalized `group.version` says so.
+/// Returns whether the finalized `group.version` enables consumer groups.
 fn is_enabled(broker: &Broker) -> bool {
     broker.meta.feature_level(GROUP_VERSION) >= 1
 }
@@ -77,7 +76,7 @@ pub(crate) fn heartbeat(
     broker.clients.purgatory.insert(context, Delayed::ConsumerGroupHeartbeat);
 }
 
-/// The group coordinator's word.
+/// Builds the response from the group coordinator's result.
 pub(super) fn beat(result: Result<ConsumerBeat, GroupError>) -> Response {
     let data = ConsumerGroupHeartbeatResponseData::default();
     Response::ConsumerGroupHeartbeat(match result {

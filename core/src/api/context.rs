@@ -1,20 +1,21 @@
-//! Who asks.
+//! Per-request context.
 
 use alloc::sync::Arc;
 
 use crate::io::{ConnId, RequestId};
 
-/// Who asks, and in which version the answer is wanted.
+/// The origin, API version and processing state of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Context {
     pub(crate) id: RequestId,
     pub(crate) conn: ConnId,
     pub(crate) version: i16,
     pub(crate) client_id: Arc<str>,
-    /// What its client may do was looked at.
+    /// Whether the request has already been authorized.
     pub(crate) admitted: bool,
-    /// What it creates and deletes was charged to its client.
+    /// Whether its partition creations and deletions have already been charged to the controller
+    /// mutation quota.
     pub(crate) charged: bool,
-    /// It has waited for a topic's creation, and does not wait for one again.
+    /// Whether it has already waited for a topic creation. A request waits at most once.
     pub(crate) resumed: bool,
 }

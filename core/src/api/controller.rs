@@ -1,20 +1,21 @@
-//! Who clients are told is the controller.
+//! The controller id that is reported to clients.
 //!
-//! A cluster has none: every member changes the metadata. But clients send their changes to whoever is
-//! named, so all members name the same one. Then changes seldom race, and one that follows another is
-//! checked by the member that made the first.
+//! A cluster has no controller: any broker can change the metadata. Clients send admin requests to
+//! the reported controller, however, so all brokers report the same one. As a result changes rarely
+//! race, and consecutive changes are validated by the same broker.
 
 use super::clients::Broker;
 use crate::cluster::NodeId;
 use crate::error::ErrorCode;
 
-/// The member with the lowest id.
+/// Returns the lowest broker id in the cluster.
 pub(super) fn id(broker: &Broker) -> NodeId {
     broker.members().iter().map(|member| member.id).min().unwrap_or(broker.config.node_id)
 }
 
-/// The answer to a change that was planned and not made. Among members another one has changed the same
-/// first: nothing is broken, and this code makes clients ask again.
+/// Returns the error code for a change that was planned but not persisted. In a cluster this means
+/// that another broker made a conflicting change first, and `NOT_CONTROLLER` makes the client
+/// retry.
 pub(super) const fn not_made(broker: &Broker) -> ErrorCode {
     if broker.is_member() { ErrorCode::NotController } else { ErrorCode::KafkaStorageError }
 }

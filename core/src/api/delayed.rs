@@ -1,7 +1,7 @@
-//! What a request that waits waits with, by Kafka's names of the requests.
+//! The state of delayed requests, named after the Kafka APIs.
 //!
-//! Each is handed to the code that serves it, and put back if it has to wait on. Who asked is kept
-//! beside it, in the [`Context`](super::context::Context).
+//! The state is passed to the request's handler and put back if the request must keep waiting. The
+//! request's [`Context`](super::context::Context) is stored next to it.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -20,7 +20,7 @@ use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
 use crate::wire::Response;
 
-/// A request that waits.
+/// The state of a request in the purgatory.
 #[derive(Clone, Debug)]
 pub(crate) enum Delayed {
     Produce(DelayedProduce),
@@ -38,25 +38,26 @@ pub(crate) enum Delayed {
     SyncGroup,
     LeaveGroup,
     ConsumerGroupHeartbeat,
-    /// The groups in the order they came, once each.
+    /// The distinct groups, in request order.
     DeleteGroups(Vec<(GroupId, Option<Result<(), GroupError>>)>),
     OffsetDelete(Vec<(KafkaString, Vec<(i32, ErrorCode)>)>),
     CreateTopics(Vec<(KafkaString, Result<TopicPlan, MetaError>)>),
     DeleteTopics(Vec<DeletedTopic>),
-    /// Any request that changes settings, partition counts or features.
+    /// Any request that changes configs, partition counts or features.
     Change(Box<DelayedChange>),
 }
 
-/// A DeleteRecords whose new log starts are being written.
+/// A DeleteRecords request whose new log start offsets are being persisted.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedDeleteRecords {
-    /// The topics of the answer, with their number of partitions.
+    /// The topics of the response, each with its number of partitions.
     pub(super) topics: Vec<(TopicName, usize)>,
     pub(super) parts: Vec<DeletedPart>,
 }
 
 impl DelayedDeleteRecords {
-    /// One partition's new start is on disk, or is not. Whether that was the last one.
+    /// Records the result of persisting one partition's log start offset. Returns whether all
+    /// partitions are now complete.
     pub(super) fn persisted(&mut self, part: usize, result: Result<(), ErrorCode>) -> bool {
         if let Some(part) = self.parts.get_mut(part) {
             part.code = Some(result.err().unwrap_or(ErrorCode::None));
@@ -69,39 +70,40 @@ impl DelayedDeleteRecords {
     }
 }
 
-/// One partition of a DeleteRecords.
+/// One partition of a DeleteRecords request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeletedPart {
     pub(super) index: i32,
-    /// The log's new start.
+    /// The new log start offset.
     pub(super) offset: Offset,
-    /// How it went, once that is known.
+    /// The result, or `None` while it is pending.
     pub(super) code: Option<ErrorCode>,
 }
 
-/// An AddPartitionsToTxn: one transaction after the other is decided.
+/// An AddPartitionsToTxn request. Its transactions are processed one at a time.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedAddPartitions {
     pub(super) transactions: Vec<AddPartitionsToTxnTransaction>,
-    /// Those of the first transactions.
+    /// The results of the transactions processed so far.
     pub(super) results: Vec<Vec<(TopicPartition, ErrorCode)>>,
-    /// Until when it waits for transactions that are ending.
+    /// The deadline for waiting on transactions that are still completing.
     pub(super) waits_until: Timestamp,
 }
 
-/// A WriteTxnMarkers whose markers are being written.
+/// A WriteTxnMarkers request whose markers are being written.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DelayedMarkers {
-    /// Its markers, one for each partition.
+    /// The markers, one per partition.
     pub(super) parts: Vec<(ProducerId, TopicPartition)>,
-    /// How many of them have no result.
+    /// The number of markers without a result.
     pub(super) open: usize,
-    /// By producer id, as Kafka groups them: two markers of one producer share a list.
+    /// The results grouped by producer id, as in Kafka: two markers of one producer share a list.
     pub(super) results: BTreeMap<ProducerId, Vec<(TopicPartition, ErrorCode)>>,
 }
 
 impl DelayedMarkers {
-    /// One partition of one marker is done. Whether that was the last one.
+    /// Records the result of one marker on one partition. Returns whether all markers are now
+    /// complete.
     pub(super) fn written(&mut self, part: usize, result: Result<(), ErrorCode>) -> bool {
         if let Some((producer_id, to)) = self.parts.get(part) {
             let code = result.err().unwrap_or(ErrorCode::None);
@@ -112,7 +114,7 @@ impl DelayedMarkers {
     }
 }
 
-/// A topic of an OffsetCommit, with its partitions' codes as far as known.
+/// One topic of an OffsetCommit request, with the partition error codes known so far.
 #[derive(Clone, Debug)]
 pub(crate) struct CommitTopic {
     pub(super) name: TopicName,
@@ -120,7 +122,7 @@ pub(crate) struct CommitTopic {
     pub(super) partitions: Vec<(i32, ErrorCode)>,
 }
 
-/// A TxnOffsetCommit that is being verified or written.
+/// A TxnOffsetCommit request that is being verified or written.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedTxnOffsets {
     pub(super) topics: Vec<CommitTopic>,
@@ -128,21 +130,21 @@ pub(crate) struct DelayedTxnOffsets {
     pub(super) txn: TxnOffsets,
 }
 
-/// A topic of a DeleteTopics.
+/// One topic of a DeleteTopics request.
 #[derive(Clone, Debug)]
 pub(crate) struct DeletedTopic {
     pub(super) name: Option<KafkaString>,
     pub(super) id: TopicId,
     pub(super) code: ErrorCode,
-    /// In words, where the code does not say all.
+    /// The error message, if the code alone does not explain the error.
     pub(super) why: Option<&'static str>,
 }
 
-/// The answers to a change of the metadata: one for each end it may have.
+/// The prepared responses to a metadata change, one for each outcome.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedChange {
-    /// It is persisted.
+    /// The response if the change is persisted.
     pub(super) persisted: Response,
-    /// It could not be written.
+    /// The response if the write fails.
     pub(super) failed: Response,
 }

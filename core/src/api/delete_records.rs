@@ -1,5 +1,5 @@
-//! DeleteRecords: moves a log's start; bounded by the high watermark, not by the last stable
-//! offset (`docs/protocol.md` §8.8).
+//! DeleteRecords: advances the log start offset. The limit is the high watermark, not the last
+//! stable offset (`docs/protocol.md` §8.8).
 
 use alloc::vec::Vec;
 
@@ -17,7 +17,7 @@ use crate::error::ErrorCode;
 use crate::types::{Offset, PartitionId, TopicName, TopicPartition};
 use crate::wire::Response;
 
-/// What DeleteRecords sends for "everything".
+/// The offset that means "delete up to the high watermark".
 const TO_HIGH_WATERMARK: Offset = -1;
 
 pub(super) fn handle(broker: &mut Broker, context: Context, mut request: DeleteRecordsRequestData) {
@@ -81,7 +81,7 @@ fn check(
     Ok((id, target.max(partition.log_start())))
 }
 
-/// Answers; every partition is decided.
+/// Sends the response once every partition has a result.
 pub(super) fn answer(broker: &mut Broker, context: &Context, delete: DelayedDeleteRecords) {
     let mut parts = delete.parts.into_iter();
     let topics = delete

@@ -1,4 +1,4 @@
-//! What clients send: each request goes to the file of its API family.
+//! Routes each client request to the handler for its API.
 
 use super::after_change::AfterChange;
 use super::clients::Broker;
@@ -16,8 +16,9 @@ use crate::io::ConnId;
 use crate::mark;
 use crate::wire::Request;
 
-/// Takes a request. While the node does not serve, one of a partition or a coordinator is told to
-/// look again; one about the cluster waits, as there is no error for it that clients understand.
+/// Handles a new request. While the node is not serving, a partition or coordinator request gets a
+/// retriable error. A cluster-level request waits instead, because it has no suitable error code
+/// that clients understand.
 pub(crate) fn dispatch(broker: &mut Broker, context: Context, request: Request) {
     if broker.is_serving() || answers_always(&request) {
         return resume(broker, context, request);
@@ -32,7 +33,7 @@ pub(crate) fn dispatch(broker: &mut Broker, context: Context, request: Request) 
     }
 }
 
-/// What has nothing to do with the state of the node.
+/// Returns whether the request is independent of the node's state.
 const fn answers_always(request: &Request) -> bool {
     matches!(
         request,
@@ -43,7 +44,7 @@ const fn answers_always(request: &Request) -> bool {
     )
 }
 
-/// Takes a request, or takes it up again.
+/// Authorizes a new or resumed request, applies quotas and runs its handler.
 pub(super) fn resume(broker: &mut Broker, mut context: Context, request: Request) {
     let Some(request) = rights::admit(broker, &mut context, request) else { return };
     let Some(request) = quotas::admit(broker, &mut context, request) else { return };
@@ -98,7 +99,7 @@ pub(super) fn resume(broker: &mut Broker, mut context: Context, request: Request
     }
 }
 
-/// The requests about groups of the newer protocol, and those of administrators.
+/// Runs the handlers for the consumer group protocol (KIP-848), the admin APIs and SASL.
 fn resume_admin(broker: &mut Broker, context: Context, request: Request) {
     match request {
         Request::ConsumerGroupHeartbeat(request) => {
@@ -153,12 +154,13 @@ fn resume_admin(broker: &mut Broker, context: Context, request: Request) {
         Request::AlterUserScramCredentials(request) => scram::alter(broker, context, request),
         Request::SaslHandshake(_) => sasl::handshake(broker, &context),
         Request::SaslAuthenticate(_) => sasl::authenticate(broker, &context),
-        // `resume` takes the others.
+        // `resume` handles all other requests.
         other => refuse(broker, &context, &other, ErrorCode::UnknownServerError),
     }
 }
 
-/// What makes clients look again while the node is not serving, if anything does.
+/// Returns the error code to respond with while the node is not serving, or `None` if the request
+/// must wait.
 const fn unserved_code(request: &Request) -> Option<ErrorCode> {
     Some(match request {
         Request::Produce(_) | Request::Fetch(_) | Request::ListOffsets(_) => {
@@ -180,14 +182,15 @@ const fn unserved_code(request: &Request) -> Option<ErrorCode> {
         | Request::ListGroups(_)
         | Request::DeleteGroups(_)
         | Request::OffsetDelete(_) => ErrorCode::CoordinatorLoadInProgress,
-        // A member is to keep its assignment while its group is being loaded.
+        // A member should keep its assignment while its group is loading.
         Request::Heartbeat(_) => ErrorCode::None,
         Request::FindCoordinator(_) => ErrorCode::CoordinatorNotAvailable,
         _ => return None,
     })
 }
 
-/// A connection closed: what it waits for is dropped. What is under way in the machines goes on.
+/// Drops the delayed requests of a closed connection. Operations already started in the state
+/// machines continue.
 pub(crate) fn disconnected(broker: &mut Broker, conn: ConnId) {
     broker.clients.disconnected(conn);
     broker.clients.purgatory.after_change.retain(|one| one.context.conn != conn);

@@ -1,4 +1,4 @@
-//! What administrators ask about groups: DescribeGroups, ListGroups, DeleteGroups, OffsetDelete.
+//! Group administration: DescribeGroups, ListGroups, DeleteGroups and OffsetDelete.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -31,10 +31,10 @@ use crate::group::{DescribedGroup, GroupError, GroupId, PartitionResults};
 use crate::types::{TopicId, TopicName, TopicPartition};
 use crate::wire::{DeleteGroupsResponse, DeletedGroup, Response};
 
-/// From this version DescribeGroups says that there is no such group (KIP-1043).
+/// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND` (KIP-1043).
 const DESCRIBE_NOT_FOUND: i16 = 6;
 
-/// The groups of a DeleteGroups, and how each went, once that is known.
+/// The groups of a DeleteGroups request, each with its result once known.
 type Groups = Vec<(GroupId, Option<Result<(), GroupError>>)>;
 
 pub(crate) fn describe(
@@ -48,7 +48,7 @@ pub(crate) fn describe(
     );
     let groups = request.groups.iter().map(|id| {
         let found = broker.group.describe(id.as_str());
-        // Of a group that is not there nothing is told of what may be done with it.
+        // Authorized operations are omitted for a group that cannot be described.
         let authorized_operations =
             if found.is_ok() { may } else { authorized_operations::NOT_ASKED };
         let group_id = id.clone();
@@ -129,7 +129,7 @@ pub(crate) fn list(broker: &mut Broker, context: &Context, request: &ListGroupsR
 }
 
 pub(crate) fn delete(broker: &mut Broker, context: Context, request: &DeleteGroupsRequestData) {
-    // Each group once, in the order they came.
+    // Deduplicate the groups, keeping request order.
     let mut seen = BTreeSet::new();
     let groups = request.groups_names.iter().map(|id| Arc::from(id.as_str()));
     let groups: Vec<GroupId> = groups.filter(|id: &GroupId| seen.insert(id.clone())).collect();
@@ -163,13 +163,13 @@ pub(crate) fn delete_offsets(
         }
         topics.push((topic.name.clone(), codes));
     }
-    // Asked also when no partition is left: there may be no such group.
+    // Call the coordinator even if no valid partition is left, because the group may not exist.
     let group = Arc::from(request.group_id.as_str());
     broker.group.delete_offsets(broker.now, context.id, &group, wanted);
     broker.clients.purgatory.insert(context, Delayed::OffsetDelete(topics));
 }
 
-/// The group coordinator's word on one group of a DeleteGroups.
+/// Handles the group coordinator's result for one group of a DeleteGroups request.
 pub(super) fn deleted(
     broker: &mut Broker,
     context: Context,
@@ -183,7 +183,7 @@ pub(super) fn deleted(
     answer_or_wait(broker, context, groups);
 }
 
-/// Answers when every group is decided.
+/// Responds if every group has a result, and otherwise parks the request.
 fn answer_or_wait(broker: &mut Broker, context: Context, groups: Groups) {
     if groups.iter().any(|(_, result)| result.is_none()) {
         return broker.clients.purgatory.insert(context, Delayed::DeleteGroups(groups));
@@ -198,7 +198,7 @@ fn answer_or_wait(broker: &mut Broker, context: Context, groups: Groups) {
     broker.respond(context.id, Response::DeleteGroups(data));
 }
 
-/// The group coordinator's word on an OffsetDelete.
+/// Builds the OffsetDelete response from the group coordinator's result.
 pub(super) fn offsets_deleted(
     mut topics: Vec<(KafkaString, Vec<(i32, ErrorCode)>)>,
     result: Result<PartitionResults, GroupError>,

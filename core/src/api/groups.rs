@@ -1,7 +1,8 @@
-//! What members of classic groups ask: JoinGroup, SyncGroup, Heartbeat, LeaveGroup.
+//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 //!
-//! A Join waits until its generation begins, a Sync until the leader's assignment is persisted.
-//! A connection that closes meanwhile drops the answer, not the member: its session tells.
+//! JoinGroup waits until its generation starts, and SyncGroup until the leader's assignment is
+//! persisted. If the connection closes in the meantime, only the response is dropped. The member
+//! stays in the group until its session expires.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -27,15 +28,16 @@ use crate::group::{
 };
 use crate::wire::Response;
 
-/// From this version a member is given its id before it joins (KIP-394).
+/// The first JoinGroup version in which a member must obtain its id before joining (KIP-394).
 const JOIN_KNOWS_MEMBER_ID_REQUIRED: i16 = 4;
-/// From this version the protocol's name may be null.
+/// The first JoinGroup version with a nullable protocol name.
 const JOIN_NULL_PROTOCOL: i16 = 7;
-/// From this version a leader can be told to keep the assignment (KIP-814).
+/// The first JoinGroup version in which the leader can be instructed to skip the assignment
+/// (KIP-814).
 const JOIN_KNOWS_SKIP: i16 = 9;
-/// From this version a Sync must say what it takes the group for (KIP-559).
+/// The first SyncGroup version that must include the protocol type and name (KIP-559).
 const SYNC_NAMES_PROTOCOL: i16 = 5;
-/// From this version several members can leave at once (KIP-345).
+/// The first LeaveGroup version that can remove several members (KIP-345).
 const LEAVE_LISTS_MEMBERS: i16 = 3;
 
 pub(super) fn kafka(text: &str) -> KafkaString {
@@ -46,7 +48,7 @@ pub(super) fn code_of(result: Result<(), GroupError>) -> ErrorCode {
     result.err().map_or(ErrorCode::None, |error| (&error).into())
 }
 
-/// What is kept of a request must not keep the whole frame.
+/// Copies bytes out of a request, so that storing them does not retain the whole request buffer.
 fn copied(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
@@ -64,7 +66,7 @@ pub(super) fn join(broker: &mut Broker, context: Context, request: JoinGroupRequ
         client_id: context.client_id.clone(),
         client_host: broker.clients.host(context.conn),
         session_timeout_ms: request.session_timeout_ms,
-        // v0 knew one timeout only.
+        // v0 has no separate rebalance timeout.
         rebalance_timeout_ms: match version {
             0 => request.session_timeout_ms,
             _ => request.rebalance_timeout_ms,
@@ -126,7 +128,7 @@ pub(super) fn leave(broker: &mut Broker, context: Context, request: &LeaveGroupR
     broker.clients.purgatory.insert(context, Delayed::LeaveGroup);
 }
 
-/// The group coordinator's word on a JoinGroup.
+/// Builds the JoinGroup response from the group coordinator's reply.
 pub(super) fn joined(version: i16, reply: JoinReply) -> Response {
     let protocol = reply.protocol.as_deref().map(kafka);
     let members = reply.members.iter().map(|member| JoinGroupResponseMember {
@@ -152,7 +154,7 @@ pub(super) fn joined(version: i16, reply: JoinReply) -> Response {
     })
 }
 
-/// The group coordinator's word on a SyncGroup.
+/// Builds the SyncGroup response from the group coordinator's reply.
 pub(super) fn synced(result: Result<Synced, GroupError>) -> Response {
     let data = SyncGroupResponseData::default();
     Response::SyncGroup(match result {
@@ -166,7 +168,7 @@ pub(super) fn synced(result: Result<Synced, GroupError>) -> Response {
     })
 }
 
-/// The group coordinator's word on a LeaveGroup.
+/// Builds the LeaveGroup response from the group coordinator's reply.
 pub(super) fn left(version: i16, reply: &LeaveReply) -> Response {
     let whole = code_of(reply.result);
     let data = LeaveGroupResponseData::default();

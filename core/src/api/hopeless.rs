@@ -1,4 +1,4 @@
-//! Requests that fail as a whole, whatever the node holds.
+//! Checks that reject a whole request regardless of the node's state.
 
 use alloc::vec::Vec;
 
@@ -7,10 +7,10 @@ use kacrab_protocol::generated::metadata_request::MetadataRequestTopic;
 use crate::error::ErrorCode;
 use crate::wire::Request;
 
-/// From this version a Metadata request may name topics by id.
+/// The first Metadata version that can identify topics by id.
 const METADATA_BY_ID: i16 = 12;
 
-/// Why a request fails, if it does.
+/// Returns the error code if the request must be rejected.
 pub(super) fn fault(version: i16, request: &Request) -> Option<ErrorCode> {
     match request {
         Request::ListOffsets(request)
@@ -26,15 +26,16 @@ pub(super) fn fault(version: i16, request: &Request) -> Option<ErrorCode> {
     }
 }
 
-/// Whether it cannot be said which topics are meant.
+/// Returns whether the topic names and ids of a Metadata request are invalid for its version.
 fn is_unclear(version: i16, topics: &[MetadataRequestTopic]) -> bool {
     let has_nameless = topics.iter().any(|one| one.name.is_none());
     let has_id = topics.iter().any(|one| !one.topic_id.is_nil());
-    // Names do not count beside an id, but brokers have never taken ids in older versions.
+    // If any topic has an id, names are ignored. Brokers have never accepted ids in older versions.
     if version < METADATA_BY_ID { has_nameless || has_id } else { has_nameless && !has_id }
 }
 
-/// Whether a change leaves no time for it to be made: Kafka's controller does not begin it.
+/// Returns whether a non-empty admin request has a timeout of zero or less. Kafka's controller does
+/// not start such a request.
 fn is_out_of_time(request: &Request) -> bool {
     let (timeout_ms, is_empty) = match request {
         Request::CreateTopics(request) => (request.timeout_ms, request.topics.is_empty()),

@@ -1,4 +1,5 @@
-//! OffsetForLeaderEpoch: where a leader epoch ended, for consumers that look for truncation.
+//! OffsetForLeaderEpoch: returns the end offset of a leader epoch, which consumers use to detect
+//! log truncation.
 
 use kacrab_protocol::generated::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kacrab_protocol::generated::offset_for_leader_epoch_response::{
@@ -58,7 +59,8 @@ fn end_of(
     let id = broker.meta.partition_id(&to).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = broker.partitions.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?;
     check_epoch(partition, asked.current_leader_epoch)?;
-    // What is not persisted may be taken back: no reader has seen it, and none is told of it.
+    // Cap at the high watermark: unpersisted records may be rolled back, and no consumer has read
+    // them.
     let (epoch, end) = partition.epoch_end(asked.leader_epoch);
     Ok((epoch, end.min(partition.high_watermark())))
 }

@@ -1,7 +1,8 @@
-//! Who is to lead: reassignments and elections.
+//! Partition reassignments and leader elections.
 //!
-//! Over a bucket nothing is copied, so the replicas of a partition are the members that are to lead it,
-//! the first of them if it is there. A node that is alone has the one assignment there can be.
+//! A bucket-backed broker does not replicate data, so a partition's replica list names its
+//! candidate leaders, and the first is preferred if it is available. A standalone node has only one
+//! possible assignment.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -33,14 +34,14 @@ use crate::meta::assignment;
 use crate::types::{PartitionId, TopicPartition};
 use crate::wire::{Request, Response};
 
-/// Elections of the preferred replica, and of one that lacks records.
+/// The election types: preferred and unclean.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// What is to be written for a partition, if anything; or what its client is told.
+/// The record to write for a partition, if any, or the error to return for it.
 type Planned = Result<Option<Bytes>, (ErrorCode, String)>;
 
-/// The plans of a request, by topic and partition.
+/// The planned changes of a request, by topic and partition.
 type Plans = Vec<(KafkaString, Vec<(i32, Planned)>)>;
 
 fn records(plans: &Plans) -> Vec<Bytes> {
@@ -48,7 +49,7 @@ fn records(plans: &Plans) -> Vec<Bytes> {
     all.filter_map(|(_, planned)| planned.as_ref().ok()?.clone()).collect()
 }
 
-/// A partition's code and message, when the writing has ended so.
+/// Returns a partition's error code and message, given the outcome of the metadata write.
 fn told(planned: &Planned, written: ErrorCode) -> (i16, Option<KafkaString>) {
     match planned {
         Ok(_) => (written.code(), None),
@@ -56,13 +57,13 @@ fn told(planned: &Planned, written: ErrorCode) -> (i16, Option<KafkaString>) {
     }
 }
 
-/// Lets a request wait for the change that is being written.
+/// Defers a request until the metadata change in flight has completed.
 fn put_off(broker: &mut Broker, context: Context, request: Request) {
     broker.clients.purgatory.after_change.push(AfterChange::change(context, request));
 }
 
 pub(crate) fn elect(broker: &mut Broker, context: Context, request: ElectLeadersRequestData) {
-    // v0 knows one type only, and has no place for it.
+    // v0 has no election type field and supports only preferred elections.
     let kind = if context.version >= 1 { request.election_type } else { PREFERRED };
     if ![PREFERRED, UNCLEAN].contains(&kind) {
         return refuse(
@@ -81,7 +82,8 @@ pub(crate) fn elect(broker: &mut Broker, context: Context, request: ElectLeaders
         let partitions = asked.partitions.iter().map(|index| plan(asked.topic.as_str(), *index));
         plans.push((asked.topic.clone(), partitions.collect()));
     }
-    // Without topics all are meant, and of their partitions those that an election was held for.
+    // A null topic list means all topics. Partitions that need no election are then omitted from
+    // the response.
     for topic in broker.meta.topics().filter(|_| request.topic_partitions.is_none()) {
         let all = (0..topic.partitions).map(|index| plan(topic.name.as_str(), index));
         let held = all.filter(|(_, it)| !matches!(it, Err((ErrorCode::ElectionNotNeeded, _))));
@@ -110,7 +112,8 @@ pub(crate) fn elect(broker: &mut Broker, context: Context, request: ElectLeaders
     });
 }
 
-/// The assignment once more has its leader hand it over at once.
+/// Plans an election for one partition. Writing the same assignment again makes the current leader
+/// hand the partition over immediately.
 fn election(broker: &Broker, kind: i8, topic: &str, partition: i32) -> Planned {
     let unknown = |message| Err((ErrorCode::UnknownTopicOrPartition, message));
     if broker.meta.topic(topic).is_none() {
@@ -207,7 +210,8 @@ fn reassignment(broker: &Broker, to: &TopicPartition, replicas: Option<&[i32]>) 
     Err((ErrorCode::InvalidReplicaAssignment, message))
 }
 
-/// A reassignment goes on while none of a partition's nodes leads it.
+/// Handles ListPartitionReassignments. A reassignment is in progress while the partition's leader
+/// is not one of its assigned brokers.
 pub(crate) fn list_reassignments(
     broker: &mut Broker,
     context: &Context,

@@ -1,4 +1,5 @@
-//! Log directories: every partition that a node leads is in the one directory that it has.
+//! DescribeLogDirs and AlterReplicaLogDirs. A node has a single log directory, which holds every
+//! partition that it leads.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -23,7 +24,7 @@ use crate::error::ErrorCode;
 use crate::types::{PartitionId, TopicPartition};
 use crate::wire::Response;
 
-/// What is answered for the size of a volume that nobody knows.
+/// The value reported when the size of the volume is unknown.
 const UNKNOWN_VOLUME_BYTES: i64 = -1;
 
 pub(crate) fn describe(
@@ -120,7 +121,8 @@ pub(crate) fn alter(
     broker.respond(context.id, Response::AlterReplicaLogDirs(data));
 }
 
-/// A log that moves has a folder that is named after its partition, and longer.
+/// Returns whether the name of Kafka's future replica directory (`<topic>-<partition>.<id>-future`)
+/// would fit in 255 bytes.
 fn has_room_for_a_move(to: &TopicPartition) -> bool {
     const FOLDER_BYTES_MAX: usize = 255;
     const BEHIND_THE_NAME: usize = "-.0123456789abcdef0123456789abcdef-future".len();

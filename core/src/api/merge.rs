@@ -1,8 +1,8 @@
-//! Two answers to parts of one request become one.
+//! Merges the responses to two parts of one request.
 
 use crate::wire::Response;
 
-/// Adds what `other` tells to an answer of the same API.
+/// Appends the entries of `other` to a response of the same API.
 pub(super) fn merge(response: &mut Response, other: Response) {
     macro_rules! lists {
         ($($api:ident $list:ident $(.$rest:ident)*,)*) => {
@@ -10,7 +10,8 @@ pub(super) fn merge(response: &mut Response, other: Response) {
                 $((Response::$api(one), Response::$api(other)) => {
                     one.$list$(.$rest)*.extend(other.$list$(.$rest)*);
                 })*
-                _ => unreachable!("both answer one request, and only these are taken apart"),
+                _ => unreachable!("merged responses must belong to the same API, and that API must support \
+                     splitting"),
             }
         };
     }

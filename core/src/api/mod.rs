@@ -1,8 +1,10 @@
-//! Requests: what each API asks of the broker, and the answer it makes of what that says.
+//! Request handlers, which translate Kafka API requests into broker operations and build the
+//! responses.
 //!
-//! One file per API family. [`dispatch()`] hands a request to its file. One that cannot be answered
-//! at once is put into the [`purgatory`]; [`notify`] brings it what it waits for. It ends when its
-//! last part is there, its deadline passes, or its connection closes.
+//! There is one module per API family. [`dispatch()`] routes a request to its handler. A request
+//! that cannot complete immediately is parked in the [`purgatory`], and [`notify`] delivers the
+//! events that it waits for. It leaves the purgatory when its last part completes, its deadline
+//! passes, or its connection closes.
 
 mod acls;
 mod add_partitions;

@@ -1,7 +1,6 @@
-//! What the broker says, brought to the request that waits for it.
+//! Delivers broker events to the delayed requests that wait for them.
 //!
-//! This is the one place where a request is found by its number. From here on it is carried to the
-//! code that serves it.
+//! This module looks a request up by its id and passes its state to the handler.
 
 use alloc::vec::Vec;
 
@@ -158,7 +157,7 @@ fn read_done(broker: &mut Broker, reader: Reader, result: Result<Batches, Storag
     }
 }
 
-/// Takes up the requests whose change is decided.
+/// Resumes or completes the requests whose metadata change has finished.
 fn metadata_changed(broker: &mut Broker) {
     let waiting = core::mem::take(&mut broker.clients.purgatory.after_change);
     let is_open = |one: &AfterChange| one.is_open(broker);
@@ -169,7 +168,7 @@ fn metadata_changed(broker: &mut Broker) {
         let AfterChange { context, then, .. } = one;
         match then {
             Then::Resume(request) => {
-                // Its client may have lost a right meanwhile.
+                // Authorize again, because the ACLs may have changed during the wait.
                 let context = Context { resumed, admitted: false, ..context };
                 dispatch::resume(broker, context, *request);
             }

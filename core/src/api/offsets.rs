@@ -68,7 +68,7 @@ pub(super) fn commit(broker: &mut Broker, context: Context, request: OffsetCommi
     broker.clients.purgatory.insert(context, Delayed::OffsetCommit(topics));
 }
 
-/// A topic as the request names it: its name and current id.
+/// Resolves a topic, given by name or by id, to its name and current id.
 pub(super) fn resolve(
     broker: &Broker,
     by_id: bool,
@@ -79,7 +79,8 @@ pub(super) fn resolve(
     Some((topic.name.clone(), topic.id))
 }
 
-/// Kafka tells a topic without partitions only where there is no such topic.
+/// Returns whether a topic is omitted from the response. Kafka includes a topic without partitions
+/// only if the topic does not exist.
 pub(super) const fn is_left_out<T>(known: Option<&(TopicName, TopicId)>, asked: &[T]) -> bool {
     known.is_some() && asked.is_empty()
 }
@@ -103,7 +104,7 @@ pub(super) fn text(value: Option<&KafkaString>) -> Option<Arc<str>> {
     value.map(|value| Arc::from(value.as_str()))
 }
 
-/// The group coordinator's word on an OffsetCommit.
+/// Builds the OffsetCommit response from the group coordinator's results.
 pub(super) fn committed(mut topics: Vec<CommitTopic>, results: PartitionResults) -> Response {
     let codes: BTreeMap<_, _> = results
         .into_iter()
@@ -141,10 +142,10 @@ fn answer(topics: Vec<CommitTopic>) -> Response {
     Response::OffsetCommit(OffsetCommitResponseData { topics, ..Default::default() })
 }
 
-/// A group and the topics of it that are wanted; `None` for all.
+/// One group of an OffsetFetch request and its requested topics; `None` means all topics.
 struct Wanted {
     group: KafkaString,
-    /// v9+: who asks, in which epoch.
+    /// v9+: the member id, followed by the member epoch.
     member: Option<KafkaString>,
     epoch: i32,
     topics: Option<Vec<(TopicName, TopicId, Vec<i32>)>>,

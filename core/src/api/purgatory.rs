@@ -1,8 +1,9 @@
-//! Where requests wait (Kafka's word for it), and what finds them there.
+//! The purgatory (Kafka's term): delayed requests, and the indexes that map events to them.
 //!
-//! A request is [taken](Purgatory::take) out to be served, and [put back](Purgatory::insert) if it
-//! has to wait on. Where it waits for many things, each is noted [in place](Purgatory::take_if) and
-//! the last one takes it out. What it waits for may name one that is gone: its connection has closed.
+//! A request is [taken](Purgatory::take) out for processing and [put back](Purgatory::insert) if it
+//! must keep waiting. A request that waits for several events records each one [in
+//! place](Purgatory::take_if) and is taken out by the last. An index may refer to a request that no
+//! longer exists because its connection has closed.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -16,7 +17,7 @@ use crate::store::ReadId;
 use crate::txn::VerifyId;
 use crate::types::PartitionId;
 
-/// What a read of stored bytes is for.
+/// The request and partition that a storage read belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Reader {
     /// One partition of a Fetch.
@@ -25,38 +26,39 @@ pub(super) enum Reader {
     ListOffsets { request: RequestId, part: usize },
 }
 
-/// All waiting requests.
+/// All delayed requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Purgatory {
     requests: BTreeMap<RequestId, (Context, Delayed)>,
     connections: BTreeSet<(ConnId, RequestId)>,
-    /// Those that asked the transaction coordinator.
+    /// Requests that wait for verification by the transaction coordinator.
     pub(super) verifications: BTreeMap<VerifyId, RequestId>,
-    /// Produces that met a transaction of this id while it was ending.
+    /// Produce and AddPartitionsToTxn requests that got `CONCURRENT_TRANSACTIONS`, by transactional
+    /// id.
     concurrent: BTreeMap<String, BTreeSet<RequestId>>,
-    /// Fetches that wait for a partition to move.
+    /// Fetch requests that wait for a partition's offsets to advance.
     watchers: BTreeSet<(PartitionId, RequestId)>,
-    /// Those whose bytes are being read.
+    /// Requests with a storage read in flight.
     pub(super) reads: BTreeMap<ReadId, Reader>,
-    /// Those that wait for a change of the metadata.
+    /// Requests that wait for a metadata change.
     pub(super) after_change: Vec<AfterChange>,
 }
 
 impl Purgatory {
-    /// Lets a request wait.
+    /// Parks a request.
     pub(super) fn insert(&mut self, context: Context, delayed: Delayed) {
         self.connections.insert((context.conn, context.id));
         self.requests.insert(context.id, (context, delayed));
     }
 
-    /// Takes a request out to serve it; `None` when it waits no longer.
+    /// Removes a request for processing. Returns `None` if it is no longer waiting.
     pub(super) fn take(&mut self, id: RequestId) -> Option<(Context, Delayed)> {
         let (context, delayed) = self.requests.remove(&id)?;
         self.connections.remove(&(context.conn, id));
         Some((context, delayed))
     }
 
-    /// Lets a request hear of something where it waits, and takes it out if that was enough.
+    /// Updates a delayed request in place, and removes it if the closure returns `true`.
     pub(super) fn take_if(
         &mut self,
         id: RequestId,
@@ -71,7 +73,7 @@ impl Purgatory {
         self.connections.range(all).map(|(_, id)| *id).collect()
     }
 
-    /// The requests of a connection that wait, the oldest first.
+    /// Returns a connection's delayed requests, oldest first.
     pub(super) fn waiting_of(&self, conn: ConnId) -> impl Iterator<Item = &(Context, Delayed)> {
         let all = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
         self.connections.range(all).filter_map(|(_, id)| self.requests.get(id))

@@ -1,5 +1,5 @@
-//! The controllers' quorum and the features it finalized: DescribeQuorum, UpdateFeatures. Every
-//! node is a voter, and the one that is named as the controller leads.
+//! DescribeQuorum and UpdateFeatures. Every node is reported as a voter, and the node that is
+//! reported as the controller is the quorum leader.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -28,9 +28,9 @@ use crate::meta::{SUPPORTED, TRANSACTION_VERSION};
 use crate::types::{METADATA_TOPIC, PartitionId};
 use crate::wire::{Request, Response};
 
-/// From this version DescribeQuorum tells when replicas were last seen.
+/// The first DescribeQuorum version with replica timestamps.
 const TELLS_TIMES: i16 = 1;
-/// From this version it tells the nodes, and errors in words.
+/// The first DescribeQuorum version with node endpoints and error messages.
 const TELLS_NODES: i16 = 2;
 
 pub(crate) fn describe(
@@ -38,7 +38,8 @@ pub(crate) fn describe(
     context: &Context,
     request: &DescribeQuorumRequestData,
 ) {
-    // The one partition there is, and nothing beside it: else Kafka knows none of them.
+    // The request must name exactly the metadata partition. Otherwise Kafka reports every requested
+    // partition as unknown.
     let served = matches!(&request.topics[..], [topic] if topic.topic_name.as_str() == METADATA_TOPIC
         && matches!(&topic.partitions[..], [asked] if asked.partition_index == 0));
     let topics = request
@@ -109,7 +110,7 @@ fn quorum(broker: &Broker, version: i16) -> PartitionData {
     }
 }
 
-/// How a feature's level may move (`FeatureUpdate.UpgradeType`).
+/// The upgrade types of a feature update (`FeatureUpdate.UpgradeType`).
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
@@ -135,7 +136,7 @@ pub(crate) fn update_features(
         }
     };
     let answer = |code: ErrorCode| {
-        // v2 leaves the features out.
+        // v2 has no per-feature results.
         let results = if context.version >= 2 || code != ErrorCode::None {
             Vec::new()
         } else {
@@ -158,7 +159,7 @@ pub(crate) fn update_features(
     changes::append(broker, context, records, change);
 }
 
-/// The record of one feature's move; `None` when its level stays.
+/// Returns the record for one feature update, or `None` if the level is unchanged.
 fn plan(broker: &Broker, version: i16, update: &FeatureUpdateKey) -> Result<Option<Bytes>, String> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
     let own = broker.config.node_id;
@@ -191,7 +192,8 @@ fn plan(broker: &Broker, version: i16, update: &FeatureUpdateKey) -> Result<Opti
              to either safe or unsafe downgrade."
         )),
         _ if name == TRANSACTION_VERSION => Ok(Some(broker.meta.plan_feature(name, level))),
-        // The others say which records a version may write; only one set is ever written here.
+        // The other features select which record formats may be written, and this broker writes
+        // only one set of formats.
         _ => Err(alloc::format!("{head} The level of this feature is fixed.")),
     }
 }

@@ -1,4 +1,4 @@
-//! A request that fails as a whole.
+//! Rejects a whole request.
 
 use super::clients::Broker;
 use super::context::Context;
@@ -6,13 +6,13 @@ use crate::error::ErrorCode;
 use crate::io::Output;
 use crate::wire::{self, Request};
 
-/// Answers in the request's own shape.
+/// Sends the API's error response, or closes the connection if the request has none.
 pub(super) fn refuse(broker: &mut Broker, context: &Context, request: &Request, code: ErrorCode) {
     match wire::error_response(request, context.version, code) {
         Some(response) => broker.respond(context.id, response),
         None => broker.output(Output::Disconnect {
             id: context.id,
-            reason: "the request has no answer for an error",
+            reason: "request failed and its API has no error response",
         }),
     }
 }

@@ -1,25 +1,26 @@
-//! Requests that name a thing twice.
+//! Handling of duplicate entries in requests.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 
-/// What stands more than once in a request.
+/// Returns the items that occur more than once.
 pub(super) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
-/// Leaves of each partition of a request what was said of it last, and of the topics those that
-/// have any: where Kafka makes a map of the partitions, its answer tells no more.
+/// Keeps only the last entry for each partition, and removes topics that have no partitions left.
+/// This matches the APIs for which Kafka collects the partitions in a map.
 pub(super) fn keep_last<T, P>(
     topics: &mut Vec<T>,
     name: impl Fn(&T) -> &KafkaString,
     partitions: impl Fn(&mut T) -> &mut Vec<P>,
     index: impl Fn(&P) -> i32,
 ) {
-    // Most requests name the partitions of one topic in their order: there is nothing to leave out.
+    // Fast path: most requests list the partitions of one topic in ascending order, so there are no
+    // duplicates.
     if let [topic] = &mut topics[..] {
         let all = partitions(topic);
         if !all.is_empty() && all.windows(2).all(|pair| index(&pair[0]) < index(&pair[1])) {
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_partition_is_left_once_as_it_was_named_last() {
+    fn keep_last_retains_the_last_entry_of_each_partition() {
         let text = KafkaString::from_static;
         let mut topics = vec![
             (text("a"), vec![(0, 'x'), (1, 'x'), (0, 'y')]),

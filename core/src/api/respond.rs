@@ -1,4 +1,4 @@
-//! Where every answer leaves the broker.
+//! The single exit point for responses.
 
 use super::clients::Broker;
 use super::rights::review;
@@ -6,7 +6,7 @@ use crate::io::{Output, RequestId};
 use crate::wire::Response;
 
 impl Broker {
-    /// Answers a request with what its client may see.
+    /// Filters a response by the client's permissions and sends it.
     pub(super) fn respond(&mut self, id: RequestId, mut response: Response) {
         review(self, id, &mut response);
         self.output(Output::Respond { id, response });

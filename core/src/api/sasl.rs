@@ -1,5 +1,5 @@
-//! SASL on a listener that has none. Who was set to it by mistake is told so at once, and does not
-//! have to wait for a timeout (`KafkaApis.handleSaslHandshakeRequest`).
+//! SASL requests on a listener without SASL. A misconfigured client gets an error immediately
+//! instead of waiting for a timeout (`KafkaApis.handleSaslHandshakeRequest`).
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{SaslAuthenticateResponseData, SaslHandshakeResponseData};

@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials and AlterUserScramCredentials, checked as `ScramControlManager` does.
+//! DescribeUserScramCredentials and AlterUserScramCredentials, validated as in Kafka's
+//! `ScramControlManager`.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -82,7 +83,7 @@ fn not_described(user: &str, code: ErrorCode, why: &str) -> DescribeUserScramCre
     }
 }
 
-/// The record of a user's change, or why there is none.
+/// The record for one user's change, or the error that rejects it.
 type Planned = Result<Bytes, (ErrorCode, &'static str)>;
 
 pub(super) fn alter(

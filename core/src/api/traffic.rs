@@ -1,30 +1,30 @@
-//! How much went into each topic and out of it since the node began.
+//! Per-topic produce and fetch counters since the node started.
 
 use alloc::collections::BTreeMap;
 
 use crate::meta::Meta;
 use crate::types::TopicId;
 
-/// Counters of one topic.
+/// The produce and fetch counters of one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicTraffic {
-    /// Records that clients wrote.
+    /// The number of records produced.
     pub messages_in: u64,
-    /// Their bytes, as they are stored.
+    /// The stored size of the produced records, in bytes.
     pub bytes_in: u64,
-    /// Bytes that clients were answered with.
+    /// The number of bytes returned to consumers.
     pub bytes_out: u64,
-    /// Partitions that a Produce asked for.
+    /// The number of partition entries in Produce requests.
     pub produces: u64,
-    /// Those of them that were refused.
+    /// The number of those Produce entries that were rejected.
     pub failed_produces: u64,
-    /// Partitions that a Fetch was answered for.
+    /// The number of partition entries in Fetch responses.
     pub fetches: u64,
-    /// Those of them with an error.
+    /// The number of those Fetch entries that had an error.
     pub failed_fetches: u64,
 }
 
-/// Counters of all topics.
+/// The counters of all topics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Traffic(BTreeMap<TopicId, TopicTraffic>);
 
@@ -33,7 +33,8 @@ impl Traffic {
         Self(BTreeMap::new())
     }
 
-    /// A partition was written to, or refused that.
+    /// Counts a produce to one partition. `written` holds the records and bytes, or `None` if it
+    /// was rejected.
     pub(super) fn wrote(&mut self, topic: TopicId, written: Option<(u64, u64)>) {
         let counted = self.0.entry(topic).or_default();
         counted.produces += 1;
@@ -46,7 +47,7 @@ impl Traffic {
         }
     }
 
-    /// Partitions were read.
+    /// Adds the fetch counters of one response.
     pub(super) fn read(&mut self, topic: TopicId, read: &TopicTraffic) {
         let counted = self.0.entry(topic).or_default();
         counted.fetches += read.fetches;
@@ -54,14 +55,14 @@ impl Traffic {
         counted.failed_fetches += read.failed_fetches;
     }
 
-    /// What was counted of a topic.
+    /// Returns the counters of a topic.
     pub(crate) fn of(&self, topic: TopicId) -> TopicTraffic {
         self.0.get(&topic).copied().unwrap_or_default()
     }
 
-    /// Forgets deleted topics.
+    /// Removes the counters of deleted topics.
     pub(super) fn forget_deleted(&mut self, meta: &Meta) {
-        // As long as all exist there are no more counters than topics.
+        // Scan only when there are more counters than topics, which implies a deleted topic.
         if self.0.len() > meta.topic_count() {
             self.0.retain(|id, _| meta.topic_by_id(*id).is_some());
         }

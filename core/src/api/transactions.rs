@@ -1,4 +1,4 @@
-//! What a transactional client asks of the coordinator: InitProducerId, AddOffsetsToTxn, EndTxn.
+//! Transaction coordinator APIs: InitProducerId, AddOffsetsToTxn and EndTxn.
 
 use kacrab_protocol::generated::{
     AddOffsetsToTxnRequestData, AddOffsetsToTxnResponseData, EndTxnRequestData, EndTxnResponseData,
@@ -74,7 +74,7 @@ pub(super) fn end_txn(broker: &mut Broker, context: Context, request: EndTxnRequ
     broker.clients.purgatory.insert(context, Delayed::EndTxn);
 }
 
-/// The coordinator's word on an InitProducerId.
+/// Responds to InitProducerId with the coordinator's reply.
 pub(super) fn initialized(broker: &mut Broker, context: &Context, reply: TxnReply) {
     let result = match reply {
         TxnReply::InitProducerId(result) => {
@@ -85,7 +85,7 @@ pub(super) fn initialized(broker: &mut Broker, context: &Context, reply: TxnRepl
     broker.respond(context.id, init_response(result));
 }
 
-/// The coordinator's word on an AddOffsetsToTxn.
+/// Responds to AddOffsetsToTxn with the coordinator's reply.
 pub(super) fn offsets_added(broker: &mut Broker, context: &Context, reply: TxnReply) {
     let code = match reply {
         TxnReply::AddPartitions(Ok(())) => ErrorCode::None,
@@ -96,7 +96,7 @@ pub(super) fn offsets_added(broker: &mut Broker, context: &Context, reply: TxnRe
     broker.respond(context.id, Response::AddOffsetsToTxn(data));
 }
 
-/// The coordinator's word on an EndTxn.
+/// Responds to EndTxn with the coordinator's reply.
 pub(super) fn ended(broker: &mut Broker, context: &Context, reply: TxnReply) {
     let nobody = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
     let (code, (producer_id, producer_epoch)) = match reply {
@@ -130,12 +130,12 @@ fn init_response(result: Result<Initialized, ErrorCode>) -> Response {
     })
 }
 
-/// The code for a client, and a line in the log where it is fenced. Those below version `since` do not
-/// know PRODUCER_FENCED (KIP-588).
+/// Logs a fenced producer and maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for request
+/// versions below `since`, which predate it (KIP-588). Other codes are returned unchanged.
 pub(super) fn before(since: i16, context: &Context, code: ErrorCode) -> ErrorCode {
     if code != ErrorCode::ProducerFenced {
         return code;
     }
-    tracing::info!(client = %context.client_id, "a producer is fenced: another one took its place");
+    tracing::info!(client = %context.client_id, "producer was fenced by a newer producer with the same transactional id");
     if context.version < since { ErrorCode::InvalidProducerEpoch } else { code }
 }

@@ -1,4 +1,4 @@
-//! What operators ask: DescribeProducers, DescribeTransactions, ListTransactions
+//! Transaction administration: DescribeProducers, DescribeTransactions and ListTransactions
 //! (`docs/protocol.md` §8.5 to §8.7).
 
 use alloc::collections::BTreeMap;
@@ -152,7 +152,7 @@ pub(crate) fn list_transactions(
             ..Default::default()
         },
         Ok(listing) => ListTransactionsResponseData {
-            // Each once, in whatever order.
+            // Deduplicated; the order is not significant.
             unknown_state_filters: BTreeSet::from_iter(listing.unknown_states)
                 .into_iter()
                 .map(KafkaString::from)

@@ -1,8 +1,11 @@
-//! TxnOffsetCommit: offsets that become visible with their transaction (`docs/protocol.md` §4.5).
+//! TxnOffsetCommit: offsets that become visible when their transaction commits (`docs/protocol.md`
+//! §4.5).
 //!
-//! Topic checks → verification of the group's partition of the offsets topic with the transaction
-//! coordinator (KAFKA-15449), from v5 on adding it → the group's checks → append → answer when
-//! persisted. One attempt: a transaction that is still ending is the client's to retry.
+//! The handler validates the topics and has the transaction coordinator verify the group's
+//! partition of the offsets topic (KAFKA-15449), or add it from v5 on. The group coordinator then
+//! validates and appends the offsets, and the response is sent once they are persisted.
+//! Verification is attempted only once: if the previous transaction is still completing, the client
+//! must retry.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -21,11 +24,11 @@ use crate::wire::{
     Response, TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitTopicResult,
 };
 
-/// From this version a TxnOffsetCommit adds the group's partition to the transaction.
+/// The first version that implicitly adds the group's offsets partition to the transaction.
 const ADDS_PARTITION: i16 = 5;
-/// From this version a client knows TRANSACTION_ABORTABLE.
+/// The first version whose clients support `TRANSACTION_ABORTABLE`.
 const KNOWS_ABORTABLE: i16 = 4;
-/// Below this version loading is answered as not available.
+/// Below this version `COORDINATOR_LOAD_IN_PROGRESS` is returned as `COORDINATOR_NOT_AVAILABLE`.
 const KNOWS_LOADING: i16 = 2;
 
 pub(super) fn handle(broker: &mut Broker, context: Context, request: TxnOffsetCommitRequest) {
@@ -55,8 +58,8 @@ pub(super) fn handle(broker: &mut Broker, context: Context, request: TxnOffsetCo
     }
 }
 
-/// The group's partition of the offsets topic, when the coordinator has to be asked about it, and
-/// the guard that ties the append to its answer.
+/// Returns the group's offsets partition and the guard that ties the append to the verification
+/// result, or `None` if no verification is needed.
 fn begin_verification(
     broker: &mut Broker,
     delayed: &DelayedTxnOffsets,
@@ -127,7 +130,7 @@ fn prepare(
     DelayedTxnOffsets { topics, commit, txn }
 }
 
-/// The transaction coordinator's word.
+/// Handles the transaction coordinator's verification result.
 pub(super) fn verified(
     broker: &mut Broker,
     context: Context,
@@ -152,7 +155,7 @@ fn commit(broker: &mut Broker, context: Context, delayed: Box<DelayedTxnOffsets>
     broker.clients.purgatory.insert(context, Delayed::TxnOffsetCommit(delayed));
 }
 
-/// The group coordinator's word.
+/// Builds the response from the group coordinator's results.
 pub(super) fn committed(
     context: &Context,
     mut delayed: DelayedTxnOffsets,
@@ -200,7 +203,7 @@ fn answer(context: &Context, mut topics: Vec<CommitTopic>) -> Response {
     Response::TxnOffsetCommit(TxnOffsetCommitResponse { topics })
 }
 
-/// What the client is told when verification or the log refuses.
+/// Maps a verification or append error to the code that the client receives.
 fn client_code(code: ErrorCode) -> ErrorCode {
     (&GroupError::Log(code)).into()
 }

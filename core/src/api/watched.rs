@@ -1,4 +1,4 @@
-//! What is kept of a request whose client has not all rights, until it is answered.
+//! Authorization and quota state that is kept for a request until its response is sent.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -7,42 +7,43 @@ use super::merge::merge;
 use crate::io::ConnId;
 use crate::wire::Response;
 
-/// What is left to do when a request of a client with rights is answered.
+/// The authorization and quota results that still have to be applied to a request's response.
 #[derive(Clone, Debug)]
 pub(super) struct Watched {
     pub(super) conn: ConnId,
     pub(super) version: i16,
-    /// The answer to what was taken out of it.
+    /// The error response for the entries that were removed from the request.
     pub(super) refused: Option<Response>,
-    /// Something was taken out of a request that has no answer.
+    /// Whether entries were removed from a request that has no response (Produce with `acks=0`).
     pub(super) refused_silently: bool,
-    /// How long its client is told to wait, in ms.
+    /// The throttle time to return, in ms.
     pub(super) wait_ms: i32,
     pub(super) asks: Asks,
 }
 
-/// What a request asked for that its answer does not show.
+/// Properties of the request that filtering needs but cannot derive from the response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asks {
-    /// Groups of an OffsetFetch whose topics were not named.
+    /// The groups of an OffsetFetch request that did not list their topics.
     pub(super) all_of_groups: BTreeSet<String>,
-    /// Whatever there is, by no name: what the client may not see is left out silently.
+    /// Whether the request is for all resources. Unauthorized resources are then omitted without an
+    /// error.
     pub(super) all: bool,
-    /// Topics by their ids: their names are not told to who may not know them.
+    /// Whether topics were requested by id. The names of unauthorized topics are then withheld.
     pub(super) by_id: bool,
-    /// Unknown topics to be created.
+    /// Whether unknown topics are to be auto-created.
     pub(super) creation: bool,
 }
 
 impl Watched {
-    /// Adds what was found when the request was looked at before.
+    /// Merges in the state from an earlier dispatch of the same request.
     pub(super) fn join(&mut self, before: Self) {
         self.refused_silently |= before.refused_silently;
         self.wait_ms = self.wait_ms.max(before.wait_ms);
         self.refuse(before.refused);
     }
 
-    /// Adds the answer to another part that was taken out.
+    /// Adds the error response for further removed entries.
     pub(super) fn refuse(&mut self, part: Option<Response>) {
         match (&mut self.refused, part) {
             (Some(refused), Some(other)) => merge(refused, other),
@@ -51,7 +52,7 @@ impl Watched {
         }
     }
 
-    /// Nothing was found yet that its answer is to say.
+    /// Creates a state with no rejected entries and no throttle time.
     pub(super) fn new(conn: ConnId, version: i16) -> Self {
         let asks = Asks::default();
         Self { conn, version, refused: None, refused_silently: false, wait_ms: 0, asks }

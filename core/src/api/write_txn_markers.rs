@@ -1,5 +1,5 @@
-//! WriteTxnMarkers as a request: of other brokers' coordinators, and of an operator who ends a
-//! hanging transaction (`docs/protocol.md` §6.4).
+//! WriteTxnMarkers, sent by the transaction coordinators of other brokers or by an operator to
+//! abort a hanging transaction (`docs/protocol.md` §6.4).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,7 +21,7 @@ use crate::wire::Response;
 pub(super) fn handle(broker: &mut Broker, context: Context, request: WriteTxnMarkersRequestData) {
     let mut markers = DelayedMarkers::default();
     for marker in &request.markers {
-        // Of a marker for nothing, nothing is told.
+        // A marker without partitions is omitted from the response.
         if marker.topics.iter().any(|topic| !topic.partition_indexes.is_empty()) {
             markers.results.entry(marker.producer_id).or_default();
         }
@@ -49,7 +49,7 @@ pub(super) fn handle(broker: &mut Broker, context: Context, request: WriteTxnMar
     answer(broker, &context, markers);
 }
 
-/// Answers; every marker is done.
+/// Sends the response once every marker has a result.
 pub(super) fn answer(broker: &mut Broker, context: &Context, markers: DelayedMarkers) {
     let markers = markers
         .results
@@ -66,7 +66,7 @@ pub(super) fn answer(broker: &mut Broker, context: &Context, markers: DelayedMar
 
 fn topics_of(results: Vec<(TopicPartition, ErrorCode)>) -> Vec<WritableTxnMarkerTopicResult> {
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    // Two markers of one producer for one partition share a word.
+    // Two markers of one producer for the same partition share one result.
     let results: BTreeMap<TopicPartition, ErrorCode> = results.into_iter().collect();
     for (to, code) in results {
         topics.entry(to.topic).or_default().push(WritableTxnMarkerPartitionResult {

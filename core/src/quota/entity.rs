@@ -1,35 +1,35 @@
-//! Whom a quota is for.
+//! The entities that a quota can apply to.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// One name, or whoever has no quota by name.
+/// The name of one component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Name {
-    /// Whoever has none.
+    /// The default, which applies to every name without its own quota.
     Default,
-    /// This one.
+    /// A specific name.
     Is(Arc<str>),
 }
 
-/// A user, a client id, both together, or an address.
+/// A quota entity: a user, a client id, both, or an IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entity {
     /// The user.
     pub user: Option<Name>,
     /// The client id.
     pub client_id: Option<Name>,
-    /// The address.
+    /// The IP address.
     pub address: Option<Name>,
 }
 
-/// Kafka's names of the parts.
+/// Kafka's entity type names.
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const ADDRESS: &str = "ip";
 
 impl Entity {
-    /// The part of that type; `None` for a type that there is not.
+    /// Returns the component with the given entity type, or `None` if the type is unknown.
     pub fn part_mut(&mut self, kind: &str) -> Option<&mut Option<Name>> {
         match kind {
             USER => Some(&mut self.user),
@@ -39,7 +39,7 @@ impl Entity {
         }
     }
 
-    /// The parts that there are, with Kafka's names of their types.
+    /// Returns the components that are set, each with Kafka's entity type name.
     #[must_use]
     pub fn parts(&self) -> Vec<(&'static str, &Name)> {
         let all = [(USER, &self.user), (CLIENT_ID, &self.client_id), (ADDRESS, &self.address)];

@@ -1,21 +1,20 @@
-//! What clients have used up, and how long they have to wait: Kafka's `Rate` over sliding windows, and
-//! `TokenBucket`.
+//! Quota usage and throttle times, following Kafka's `Rate` (sliding windows) and `TokenBucket`.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 
 use super::QuotaKey;
 
-/// Who uses up a limit together.
+/// The key under which quota usage is tracked. Clients with the same key share a quota.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Payer {
-    /// The user, unless it is all of them.
+    /// The user, or `None` if the quota is shared by all users.
     pub user: Option<Arc<str>>,
-    /// The client id, unless it is all of them.
+    /// The client id, or `None` if the quota is shared by all client ids.
     pub client_id: Option<Arc<str>>,
 }
 
-/// Over which time a rate is measured.
+/// The sliding windows over which a rate is measured.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
     /// `quota.window.num`.
@@ -24,16 +23,16 @@ pub struct Window {
     pub each_ms: u64,
 }
 
-/// Everybody's use of what is limited.
+/// The quota usage of all clients.
 #[derive(Clone, Debug, Default)]
 pub struct Meters {
     rates: BTreeMap<(QuotaKey, Payer), Rate>,
     buckets: BTreeMap<Payer, Bucket>,
-    /// When rates are looked for next that say nothing any more, and buckets.
+    /// The next times at which idle rates and idle token buckets are pruned, respectively.
     prune_ms: (u64, u64),
 }
 
-/// Amounts by the window that they fell into, oldest first.
+/// The start time and recorded sum of each window, oldest first.
 #[derive(Clone, Debug, Default)]
 struct Rate {
     windows: VecDeque<(u64, f64)>,
@@ -43,18 +42,18 @@ struct Rate {
 struct Bucket {
     tokens: f64,
     filled_ms: u64,
-    /// When it is as full as a new one.
+    /// The time at which the bucket is full again and can be pruned.
     full_ms: u64,
 }
 
 impl Meters {
-    /// Nobody has used anything.
+    /// Creates meters with no recorded usage.
     #[must_use]
     pub const fn new() -> Self {
         Self { rates: BTreeMap::new(), buckets: BTreeMap::new(), prune_ms: (0, 0) }
     }
 
-    /// Whether somebody has used nothing in all windows.
+    /// Returns whether no usage is recorded for this key in any current window.
     #[must_use]
     pub fn is_unused(&self, key: QuotaKey, payer: &Payer, window: Window, now_ms: u64) -> bool {
         let whole_ms = window.each_ms * u64::from(window.count);
@@ -63,8 +62,8 @@ impl Meters {
         rate.is_none_or(|rate| !rate.windows.iter().any(counts))
     }
 
-    /// Counts an amount; how many ms whoever used it up has to wait so that its rate is below the limit
-    /// again, 0 for not at all.
+    /// Records `amount` and returns the throttle time in ms that brings the rate back to the limit,
+    /// or 0 if the limit is not exceeded.
     pub fn charge(
         &mut self,
         (key, payer): (QuotaKey, Payer),
@@ -88,7 +87,8 @@ impl Meters {
             _ => rate.windows.push_back((now_ms, amount)),
         }
         let began_ms = rate.windows.front().map_or(now_ms, |(began_ms, _)| *began_ms);
-        // No less than all windows but the last: a burst at the beginning is no high rate.
+        // Measure over at least all windows but one, so that an initial burst does not count as a
+        // high rate.
         let least_ms = window.each_ms * u64::from(window.count - 1);
         let over_ms = (now_ms - began_ms).max(least_ms).max(1) as f64;
         let sum: f64 = rate.windows.iter().map(|(_, sum)| sum).sum();
@@ -96,7 +96,7 @@ impl Meters {
         if per_second <= limit { 0 } else { rounded((per_second - limit) / limit * over_ms) }
     }
 
-    /// Takes back what was charged last and not used after all.
+    /// Reverts the latest charge, for an amount that was not used after all.
     pub fn refund(&mut self, key: QuotaKey, payer: &Payer, amount: f64) {
         let rate = self.rates.get_mut(&(key, payer.clone()));
         if let Some((_, sum)) = rate.and_then(|rate| rate.windows.back_mut()) {
@@ -104,11 +104,12 @@ impl Meters {
         }
     }
 
-    /// Takes tokens, of which there is a supply for all windows; who has taken too many waits until none
-    /// is owed. `Err` says for how many ms, and nothing was taken then if the limit is a strict one.
+    /// Takes tokens from a bucket whose capacity is the limit over all windows. The balance may go
+    /// negative.
     ///
     /// # Errors
-    /// When tokens are owed from before.
+    /// If the balance was already negative, returns the time in ms until it reaches zero. A strict
+    /// quota takes no tokens in that case.
     pub fn take(
         &mut self,
         payer: Payer,
@@ -138,7 +139,8 @@ impl Meters {
     }
 }
 
-/// Whether it is time to forget whoever used nothing: once in all windows, since it looks at everybody.
+/// Returns whether idle entries should be pruned now. Pruning scans every entry, so it runs once
+/// per full set of windows.
 fn is_due(next_ms: &mut u64, whole_ms: u64, now_ms: u64) -> bool {
     let is_due = now_ms >= *next_ms;
     if is_due {
@@ -147,7 +149,7 @@ fn is_due(next_ms: &mut u64, whole_ms: u64, now_ms: u64) -> bool {
     is_due
 }
 
-/// To whole ms; a wait of more than a day is one of a day.
+/// Rounds to whole ms and caps the result at one day.
 fn rounded(ms: f64) -> u64 {
     (ms + 0.5).min(86_400_000.0) as u64
 }
@@ -163,18 +165,18 @@ mod tests {
     }
 
     #[test]
-    fn who_is_over_the_rate_waits_until_it_is_below() {
+    fn client_over_quota_is_throttled_until_rate_drops() {
         let mut meters = Meters::new();
         let mut charge = |amount, now_ms| {
             meters.charge((QuotaKey::ProducerByteRate, bob()), amount, 100.0, WINDOW, now_ms)
         };
-        assert_eq!(charge(1_000.0, 0), 0, "ten seconds' worth");
-        assert_eq!(charge(500.0, 0), 5_000, "50 above 100 over ten seconds");
-        assert_eq!(charge(0.0, 11_000), 0, "what is older than the windows is forgotten");
+        assert_eq!(charge(1_000.0, 0), 0, "ten seconds of quota");
+        assert_eq!(charge(500.0, 0), 5_000, "50/s over a limit of 100/s for ten seconds");
+        assert_eq!(charge(0.0, 11_000), 0, "usage older than the windows has expired");
     }
 
     #[test]
-    fn what_is_given_back_was_never_used() {
+    fn refunded_usage_does_not_count_against_quota() {
         let mut meters = Meters::new();
         let key = QuotaKey::ConsumerByteRate;
         assert!(meters.charge((key, bob()), 5_000.0, 100.0, WINDOW, 0) > 0);
@@ -183,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shorter_window_of_changes_forgets_no_rate() {
+    fn short_mutation_window_does_not_prune_byte_rates() {
         let mut meters = Meters::new();
         let key = QuotaKey::ProducerByteRate;
         assert_eq!(meters.charge((key, bob()), 1_000.0, 100.0, WINDOW, 0), 0);
@@ -193,12 +195,12 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_may_be_emptied_once_and_is_filled_by_the_second() {
+    fn token_bucket_allows_one_overdraft_and_refills_over_time() {
         let mut meters = Meters::new();
         let mut take = |tokens, now_ms| meters.take(bob(), tokens, (0.5, true), WINDOW, now_ms);
         assert_eq!(take(5.0, 0), Ok(()), "of 5.5");
-        assert_eq!(take(5.0, 0), Ok(()), "a half was left");
-        assert_eq!(take(1.0, 0), Err(9_000), "4.5 are owed");
+        assert_eq!(take(5.0, 0), Ok(()), "0.5 tokens were left");
+        assert_eq!(take(1.0, 0), Err(9_000), "the balance is -4.5");
         assert_eq!(take(1.0, 8_000), Err(1_000));
         assert_eq!(take(1.0, 9_000), Ok(()));
     }

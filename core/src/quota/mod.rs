@@ -1,7 +1,7 @@
-//! Quotas of clients: how much of what, whom a limit holds for, and how long who is over it has to wait.
+//! Client quotas: the limits, the entities that they apply to, and throttle times.
 //!
-//! The limits are an image of the metadata log ([`Quotas`]); what was used up is counted apart from
-//! them ([`Meters`]) and forgotten with the process, as in Apache Kafka.
+//! The limits are an image of the metadata log ([`Quotas`]). Usage is tracked separately
+//! ([`Meters`]) and, as in Apache Kafka, only in memory.
 
 mod entity;
 mod meter;
@@ -14,23 +14,23 @@ pub use self::entity::{Entity, Name};
 pub use self::meter::{Meters, Payer, Window};
 pub use self::record::{QUOTA, QuotaRecord};
 
-/// What is limited.
+/// The type of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaKey {
-    /// Bytes a second that a client may write.
+    /// The bytes per second that a client may produce.
     ProducerByteRate,
-    /// Bytes a second that a client may read.
+    /// The bytes per second that a client may fetch.
     ConsumerByteRate,
-    /// Its share of the time of request threads, in percent.
+    /// The share of request handler time that a client may use, in percent.
     RequestPercentage,
-    /// Partitions a second that it may create and delete.
+    /// The partitions per second that a client may create and delete.
     ControllerMutationRate,
-    /// Connections a second that may come from an address.
+    /// The connections per second that an IP address may open.
     ConnectionCreationRate,
 }
 
 impl QuotaKey {
-    /// All of them.
+    /// All quota types.
     pub const ALL: [Self; 5] = [
         Self::ProducerByteRate,
         Self::ConsumerByteRate,
@@ -39,7 +39,7 @@ impl QuotaKey {
         Self::ConnectionCreationRate,
     ];
 
-    /// Kafka's name for it.
+    /// Returns Kafka's config key for the quota.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -51,13 +51,13 @@ impl QuotaKey {
         }
     }
 
-    /// Whether it is of addresses, and not of users and clients.
+    /// Returns whether the quota applies to IP addresses rather than users and client ids.
     #[must_use]
     pub const fn is_of_addresses(self) -> bool {
         matches!(self, Self::ConnectionCreationRate)
     }
 
-    /// The largest whole number that it may be; `None` where it may be a fraction.
+    /// Returns the maximum value of an integer quota, or `None` if the quota may be fractional.
     #[must_use]
     pub const fn whole_max(self) -> Option<f64> {
         match self {
@@ -68,39 +68,40 @@ impl QuotaKey {
     }
 }
 
-/// A limit, kept by its bits so that images can be compared.
+/// A quota value, stored as its bit pattern so that images can be compared for equality.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limit(u64);
 
 impl Limit {
-    /// A limit of so much.
+    /// Creates a limit with the given value.
     #[must_use]
     pub const fn new(value: f64) -> Self {
         Self(value.to_bits())
     }
 
-    /// How much.
+    /// Returns the value.
     #[must_use]
     pub const fn value(self) -> f64 {
         f64::from_bits(self.0)
     }
 }
 
-/// How much of a client id counts: clients choose theirs freely, and meters keep them.
+/// The maximum number of bytes of a client id that are used. Clients choose their ids, and the
+/// meters store them.
 const NAME_BYTES: usize = 256;
 
-/// All limits.
+/// All configured quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Quotas(BTreeMap<Entity, BTreeMap<Arc<str>, Limit>>);
 
 impl Quotas {
-    /// None yet.
+    /// Creates an image with no quotas.
     #[must_use]
     pub const fn new() -> Self {
         Self(BTreeMap::new())
     }
 
-    /// Takes a persisted record.
+    /// Applies a persisted record.
     pub fn replay(&mut self, record: QuotaRecord) {
         let QuotaRecord { entity, key, value } = record;
         match value {
@@ -115,23 +116,24 @@ impl Quotas {
         }
     }
 
-    /// Whether nobody has any.
+    /// Returns whether no quota is configured.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whom there are limits for, and which.
+    /// Returns each entity with its quotas.
     pub fn iter(&self) -> impl Iterator<Item = (&Entity, &BTreeMap<Arc<str>, Limit>)> {
         self.0.iter()
     }
 
-    /// The limit that holds for a client, and who uses it up together: that of its user and its client
-    /// id goes before that of the user, and that before the client id's; each before the default of its
-    /// kind.
+    /// Returns the quota that applies to a client, and the key under which its usage is tracked.
+    ///
+    /// The precedence follows Kafka: the user, then the default user, then no user. Within each,
+    /// the client id comes before the default client id, and that before no client id.
     #[must_use]
     pub fn of(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<(Payer, f64)> {
-        // Those who differ only behind that use up one limit.
+        // Client ids that differ only after this prefix share a quota.
         let client_id = &client_id[..client_id.floor_char_boundary(NAME_BYTES)];
         let named = |name: &str| Some(Name::Is(Arc::from(name)));
         let users = [named(user), Some(Name::Default)];
@@ -156,13 +158,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_closest_limit_holds() {
+    fn most_specific_quota_takes_precedence() {
         let name = |name: &str| match name {
             "" => None,
             "<default>" => Some(Name::Default),
             name => Some(Name::Is(Arc::from(name))),
         };
-        // The weakest first: each that is added goes over those before it.
+        // In increasing precedence: each quota overrides those before it.
         let table = [
             ("", "<default>", (false, true)),
             ("", "app", (false, true)),
@@ -180,7 +182,7 @@ mod tests {
             let entity = Entity { user: name(user), client_id: name(client_id), address: None };
             let value = Some(Limit::new(f64::from(at)));
             quotas.replay(QuotaRecord { entity, key: Arc::from(key.name()), value });
-            let (payer, limit) = quotas.of(key, "bob", "app").expect("there is one");
+            let (payer, limit) = quotas.of(key, "bob", "app").expect("a quota applies");
             assert!((limit - f64::from(at)).abs() < 0.1, "{user} {client_id}");
             assert_eq!((payer.user.is_some(), payer.client_id.is_some()), (of_user, of_client));
         }

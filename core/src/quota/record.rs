@@ -1,4 +1,5 @@
-//! Kafka's `ClientQuotaRecord` of the metadata log, version 0. Persisted: never renumber.
+//! Kafka's `ClientQuotaRecord` (version 0) in the metadata log. The record type number is persisted
+//! and must never change.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,22 +13,22 @@ use crate::codec::{
 };
 
 const FRAME_VERSION: u32 = 1;
-/// Its api key.
+/// The record type (API key) of `ClientQuotaRecord`.
 pub const QUOTA: u32 = 14;
 
-/// A limit comes, changes or goes.
+/// A record that sets or removes one quota.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QuotaRecord {
-    /// Whom it is for.
+    /// The entity that the quota applies to.
     pub entity: Entity,
-    /// What is limited, by Kafka's name.
+    /// Kafka's config key for the quota.
     pub key: Arc<str>,
-    /// To how much; `None` takes it away.
+    /// The new limit, or `None` to remove the quota.
     pub value: Option<Limit>,
 }
 
 impl QuotaRecord {
-    /// Writes the record with its frame.
+    /// Encodes the record, including its frame header.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(64);
@@ -52,10 +53,10 @@ impl QuotaRecord {
         out.freeze()
     }
 
-    /// Reads a record with its frame.
+    /// Decodes a record, including its frame header.
     ///
     /// # Errors
-    /// When its version is unknown, or the bytes do not hold the record.
+    /// Fails if the version is unknown or the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let (frame, api_key, version) = (reader.uvarint()?, reader.uvarint()?, reader.uvarint()?);
@@ -70,7 +71,8 @@ impl QuotaRecord {
         })?;
         let mut entity = Entity::default();
         for (kind, name) in parts {
-            // A type of a newer Kafka: the limit would hold for others, too.
+            // Reject an entity type from a newer Kafka: ignoring it would apply the quota to other
+            // clients too.
             *entity.part_mut(kind).ok_or(RecordFault::UnknownVersion(0))? = Some(name);
         }
         let key = Arc::from(reader.compact_string()?);
@@ -97,7 +99,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn records_are_read_as_they_were_written(
+        fn quota_records_round_trip(
             (user, client_id, address) in (name(), name(), name()),
             value in prop::option::of(0.1_f64..1e12),
         ) {

@@ -1,5 +1,6 @@
-//! AlterConfigs and IncrementalAlterConfigs: planned on what is persisted, answered when the
-//! records are. One change is under way at a time; the next waits for it.
+//! AlterConfigs and IncrementalAlterConfigs. A change is planned against the persisted metadata,
+//! and the response is sent once its records are persisted. Only one change is in flight at a time;
+//! later requests wait for it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -28,10 +29,10 @@ use crate::error::ErrorCode;
 use crate::meta::{AlterOp, AlterOpKind, check_topic_name};
 use crate::wire::{Request, Response};
 
-/// The records that a resource's change comes to.
+/// The records for one resource's change, or the error that rejects it.
 type Planned = Result<Vec<Bytes>, Refused>;
 
-/// Code and message of a resource, if what was planned ends like that.
+/// Returns a resource's error code and message, given the outcome of the metadata write.
 fn told(planned: &Planned, end: ErrorCode) -> (i16, Option<KafkaString>) {
     match planned {
         Ok(_) if end == ErrorCode::PolicyViolation => {
@@ -118,7 +119,7 @@ fn append(
     changes::append_all(broker, context, records, answer);
 }
 
-/// Takes the levels of loggers that were asked for, of which no record is written.
+/// Applies the requested logger levels. They are kept in memory and no record is written.
 fn set_loggers(
     broker: &mut Broker,
     request: &IncrementalAlterConfigsRequestData,
@@ -132,7 +133,7 @@ fn set_loggers(
     }
 }
 
-/// The names that stand more than once among a resource's settings, and those without a value.
+/// Rejects null values and duplicate keys in a resource's configs.
 fn check_names<'a>(entries: impl Iterator<Item = (&'a KafkaString, bool)>) -> Result<(), Refused> {
     let (mut seen, mut nulls, mut doubled) = (BTreeSet::new(), Vec::new(), false);
     for (name, has_value) in entries {
@@ -153,7 +154,7 @@ fn check_names<'a>(entries: impl Iterator<Item = (&'a KafkaString, bool)>) -> Re
     Ok(())
 }
 
-/// Checks that a topic may be named so before it is looked for.
+/// Validates a topic name before the topic is looked up.
 fn check_topic(name: &str) -> Result<(), Refused> {
     if name.is_empty() {
         return Err(Refused::request("Default topic resources are not allowed."));
@@ -161,7 +162,8 @@ fn check_topic(name: &str) -> Result<(), Refused> {
     Ok(check_topic_name(name)?)
 }
 
-/// Checks what is `set`, and the settings that a broker would have then, or all of them for "".
+/// Validates a dynamic broker config change. `set` holds the changed values and `after` the
+/// resulting configs. An empty `name` means the cluster-wide default.
 fn check_taken(
     broker: &Broker,
     name: &str,
@@ -188,7 +190,7 @@ fn plan_steps(
     resource: &step::AlterConfigsResource,
 ) -> Result<Vec<Bytes>, Refused> {
     check_names(resource.configs.iter().map(|one| {
-        // DELETE is the only one that needs none.
+        // Only DELETE may have a null value.
         (&one.name, one.value.is_some() || one.config_operation == 1)
     }))?;
     let ops: Vec<AlterOp> = resource.configs.iter().map(op).collect::<Result<_, _>>()?;

@@ -1,4 +1,4 @@
-//! Settings of client metrics, by Kafka's `ClientMetricsConfigs`.
+//! Configs of client metrics subscriptions, following Kafka's `ClientMetricsConfigs`.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -17,13 +17,19 @@ use crate::pattern::whole_match;
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";
-/// Each setting with its default, its `ConfigDef.Type` and what it is for.
+/// Each config's name, default, `ConfigDef.Type` and documentation.
 const SETTINGS: [(&str, &str, i8, &str); 3] = [
-    (INTERVAL, "300000", 3, "How often clients send their metrics, in ms."),
-    (MATCH, "", 7, "Which clients are asked: KEY=PATTERN, all of them have to fit."),
-    ("metrics", "", 7, "Beginnings of the names of metrics that are wanted."),
+    (INTERVAL, "300000", 3, "The interval at which clients push metrics, in ms."),
+    (
+        MATCH,
+        "",
+        7,
+        "The clients that the subscription applies to, as KEY=PATTERN entries that must all \
+         match.",
+    ),
+    ("metrics", "", 7, "The name prefixes of the metrics to collect."),
 ];
-/// What clients are told apart by.
+/// The client attributes that `match` can select on.
 const KEYS: [&str; 6] = [
     "client_id",
     "client_instance_id",
@@ -32,7 +38,7 @@ const KEYS: [&str; 6] = [
     "client_source_address",
     "client_source_port",
 ];
-/// Kafka's `ConfigSource` of what was given, and of defaults.
+/// Kafka's `ConfigSource` codes for explicitly set values and for defaults.
 const GIVEN: i8 = 7;
 const DEFAULT: i8 = 5;
 
@@ -71,7 +77,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Refused> {
     if name.is_empty() { Err(Refused::request("Subscription name can't be empty")) } else { Ok(()) }
 }
 
-/// Kafka's checks, with its words.
+/// Validates a subscription with Kafka's rules and error messages.
 pub(super) fn check(values: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Refused> {
     let invalid = |message| Refused { code: ErrorCode::InvalidConfig, message };
     for (name, value) in values {

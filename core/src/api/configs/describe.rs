@@ -1,4 +1,4 @@
-//! DescribeConfigs: values with sources, types, synonyms and what they are for.
+//! DescribeConfigs: config values with their sources, types, synonyms and documentation.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -24,15 +24,15 @@ use crate::error::ErrorCode;
 use crate::meta::{Described, check_topic_name};
 use crate::wire::{Request, Response};
 
-/// What a request wants to know beside the values.
+/// The optional fields that a request includes in addition to the values.
 #[derive(Clone, Copy)]
 struct Detail {
     synonyms: bool,
     documentation: bool,
 }
 
-/// How often a request may name what it names elsewhere: each time it is told, a few bytes of a
-/// request make some kilobytes of an answer.
+/// The maximum number of duplicate resources in a request. Each duplicate is described again, so a
+/// few request bytes produce kilobytes of response.
 const REPEATS_MAX: usize = 100;
 
 pub(crate) fn describe(
@@ -74,7 +74,7 @@ pub(crate) fn describe(
     broker.respond(context.id, Response::DescribeConfigs(data));
 }
 
-/// How many of the resources are named before, in whatever way.
+/// Counts the duplicate resources. Broker ids are compared as numbers.
 fn repeats(resources: &[DescribeConfigsResource]) -> usize {
     let key = |one: &DescribeConfigsResource| {
         let name = String::from(one.resource_name.as_str());
@@ -108,13 +108,15 @@ fn resource(
     }
 }
 
-/// No names and null both ask for all.
+/// Returns whether the request selects the config `name`. A null or empty key list selects all
+/// configs.
 fn is_asked_for(asked: &DescribeConfigsResource, name: &str) -> bool {
     let names = asked.configuration_keys.as_ref().filter(|names| !names.is_empty());
     names.is_none_or(|names| names.iter().any(|one| one.as_str() == name))
 }
 
-/// The answer for what stands in no table of settings.
+/// Builds the result for a resource whose configs are not in the config tables: broker loggers and
+/// client metrics.
 fn in_words(
     asked: &DescribeConfigsResource,
     found: Result<Vec<DescribeConfigsResourceResult>, Refused>,
@@ -131,7 +133,7 @@ fn in_words(
     DescribeConfigsResult { configs, ..resource(asked, refused, detail) }
 }
 
-/// The broker's settings of single listeners.
+/// Returns the broker's per-listener configs.
 fn unlisted(
     broker: &Broker,
     asked: &DescribeConfigsResource,

@@ -1,4 +1,4 @@
-//! ListConfigResources (KIP-1142): what has settings.
+//! ListConfigResources (KIP-1142): lists the resources that have configs.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ pub(crate) fn list(
     context: &Context,
     request: &ListConfigResourcesRequestData,
 ) {
-    // v0 asks for client metrics.
+    // v0 lists only client metrics subscriptions.
     let asked: Vec<i8> = match context.version {
         0 => alloc::vec![CLIENT_METRICS],
         _ if request.resource_types.is_empty() => KINDS.to_vec(),

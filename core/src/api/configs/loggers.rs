@@ -1,5 +1,5 @@
-//! Levels of a broker's loggers (`LoggingController`): told and changed like settings, and kept in
-//! memory only.
+//! Broker logger levels (Kafka's `LoggingController`). They are described and altered like configs,
+//! but kept only in memory.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,10 +15,10 @@ use crate::api::clients::Broker;
 use crate::config::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
 use crate::error::ErrorCode;
 
-/// Kafka's `ConfigSource` of these.
+/// Kafka's `ConfigSource` for logger levels.
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
-/// Checks that a name is this broker's number.
+/// Checks that `name` is this broker's id.
 fn check_own(broker: &Broker, name: &str) -> Result<(), Refused> {
     if name.is_empty() {
         return Err(Refused::request("Broker id must not be empty"));
@@ -41,7 +41,7 @@ pub(super) fn describe(
     Ok(told.collect())
 }
 
-/// The levels there are with a change.
+/// Returns the log levels that result from applying `change`.
 pub(super) fn plan(broker: &Broker, change: &AlterConfigsResource) -> Result<LogLevels, Refused> {
     check_own(broker, change.resource_name.as_str())?;
     let mut levels = broker.clients.log_levels.clone();

@@ -1,5 +1,6 @@
-//! Settings over the wire: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and
-//! ListConfigResources. Kafka: `ConfigHelper`, `ConfigAdminManager`, `ConfigurationControlManager`.
+//! The config APIs: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources.
+//! The Kafka counterparts are `ConfigHelper`, `ConfigAdminManager` and
+//! `ConfigurationControlManager`.
 
 mod alter;
 mod client_metrics;
@@ -20,21 +21,21 @@ use crate::api::clients::Broker;
 use crate::error::ErrorCode;
 use crate::meta::MetaError;
 
-/// Kafka's `ConfigResource.Type` of topics.
+/// Kafka's `ConfigResource.Type` for topics.
 const TOPIC: i8 = 2;
-/// Kafka's `ConfigResource.Type` of brokers.
+/// Kafka's `ConfigResource.Type` for brokers.
 const BROKER: i8 = 4;
-/// Kafka's `ConfigResource.Type` of brokers' loggers.
+/// Kafka's `ConfigResource.Type` for broker loggers.
 const BROKER_LOGGER: i8 = 8;
-/// Kafka's `ConfigResource.Type` of client metrics.
+/// Kafka's `ConfigResource.Type` for client metrics subscriptions.
 const CLIENT_METRICS: i8 = 16;
-/// Kafka's `ConfigResource.Type` of groups.
+/// Kafka's `ConfigResource.Type` for groups.
 const GROUP: i8 = 32;
 
-/// What has settings at all.
+/// The supported resource types.
 const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
-/// Why a resource's part of a request fails.
+/// The error for one resource of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Refused {
     code: ErrorCode,
@@ -53,7 +54,7 @@ impl From<MetaError> for Refused {
     }
 }
 
-/// Kafka's name of a resource type.
+/// Returns Kafka's name for a resource type.
 const fn type_name(resource_type: i8) -> &'static str {
     match resource_type {
         TOPIC => "TOPIC",
@@ -65,7 +66,7 @@ const fn type_name(resource_type: i8) -> &'static str {
     }
 }
 
-/// Checks that a name is this broker's number, or stands for all of them.
+/// Checks that `name` is this broker's id, or empty for the cluster-wide default.
 fn check_broker(broker: &Broker, name: &str) -> Result<(), Refused> {
     if name.is_empty() {
         return Ok(());
@@ -84,13 +85,13 @@ fn check_broker(broker: &Broker, name: &str) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Settings of such a thing are not served.
+/// Returns the error for an unsupported resource type.
 fn unsupported(resource_type: i8) -> Refused {
     let name = type_name(resource_type);
     Refused::request(alloc::format!("Unsupported resource type: {name}"))
 }
 
-/// What becomes of each resource of a change. One that is named more than once is refused.
+/// Applies `act` to each resource. A resource that occurs more than once is rejected.
 fn each<'a, R, T>(
     resources: &'a [R],
     key: impl Fn(&'a R) -> (i8, &'a KafkaString),

@@ -1,4 +1,4 @@
-//! The answer to a Fetch, and what its session remembers of it.
+//! Builds the Fetch response and updates the fetch session.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -18,16 +18,16 @@ use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::wire::{FetchResponse, Response};
 
-/// From this version an answer can say that the client's log parts from this one.
+/// The first Fetch version whose response can carry a diverging epoch.
 const TELLS_DIVERGING: i16 = 12;
 
-/// An answer that is an error as a whole.
+/// Responds with a top-level error.
 pub(super) fn refuse(broker: &mut Broker, id: RequestId, code: ErrorCode) {
     let data = FetchResponseData { error_code: code.code(), ..Default::default() };
     broker.respond(id, Response::Fetch(FetchResponse { data, ..FetchResponse::default() }));
 }
 
-/// Who is over a quota has its records later.
+/// Responds to a throttled client with the throttle time and no records.
 fn wait(broker: &mut Broker, id: RequestId, fetch: &DelayedFetch, wait_ms: i32) {
     let session_id = match fetch.session {
         Use::Sessionless | Use::Creates => 0,
@@ -42,7 +42,7 @@ fn wait(broker: &mut Broker, id: RequestId, fetch: &DelayedFetch, wait_ms: i32) 
     broker.respond(id, Response::Fetch(FetchResponse { data, ..FetchResponse::default() }));
 }
 
-/// Answers with what was found.
+/// Responds with the records that were read.
 pub(super) fn respond(broker: &mut Broker, context: &Context, mut fetch: DelayedFetch) {
     let (id, version) = (context.id, context.version);
     let bytes = fetch.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.found.bytes());
@@ -65,7 +65,8 @@ pub(super) fn respond(broker: &mut Broker, context: &Context, mut fetch: Delayed
     if version < TELLS_DIVERGING
         && fetch.topics.iter().flat_map(|one| &one.partitions).any(diverges)
     {
-        // The session was made in a later version, and the client would not be told.
+        // The session was created with a newer version, and this version cannot carry the diverging
+        // epoch.
         let error_code = ErrorCode::UnsupportedVersion.code();
         let data = FetchResponseData { error_code, session_id, ..Default::default() };
         return broker.respond(id, Response::Fetch(FetchResponse { data, ..Default::default() }));
@@ -114,7 +115,7 @@ pub(super) fn respond(broker: &mut Broker, context: &Context, mut fetch: Delayed
     broker.respond(id, Response::Fetch(FetchResponse { data, records, files }));
 }
 
-/// Where those are found who lead what this node does not.
+/// Returns the endpoints of the leaders of the partitions that this node does not lead.
 fn endpoints(broker: &Broker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
     leaders
         .into_iter()
@@ -128,8 +129,9 @@ fn endpoints(broker: &Broker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
         .collect()
 }
 
-/// Finds the files that hold what was left unread, as they are now. `false` when one is gone, or
-/// another by now, since its partition was looked at: the answer had to wait for others.
+/// Resolves the file regions of the records that are to be sent directly from segment files.
+/// Returns `false` if a file was deleted or replaced after its partition was evaluated, while the
+/// response waited for other partitions.
 pub(super) fn name_files(broker: &Broker, topics: &mut [Topic]) -> bool {
     topics.iter_mut().flat_map(|topic| &mut topic.partitions).all(|part| {
         let Some(place) = part.found.unread else { return true };
@@ -138,7 +140,8 @@ pub(super) fn name_files(broker: &Broker, topics: &mut [Topic]) -> bool {
     })
 }
 
-/// Names the leader to who asks the wrong one.
+/// Sets `current_leader` if the request went to the wrong leader or had a stale epoch. Returns the
+/// leader's id.
 fn tell_leader(broker: &Broker, version: i16, part: &mut Part) -> Option<NodeId> {
     let code = part.data.error_code;
     let wrong = code == ErrorCode::NotLeaderOrFollower.code()
@@ -166,7 +169,8 @@ fn key(topic: &Topic, part: &Part) -> Key {
     (topic.sent.clone(), topic.topic_id, part.index)
 }
 
-/// The id of the session that begins with this answer; 0 when there is no room for it.
+/// Creates a session from this response and returns its id, or 0 if the session cache has no
+/// capacity for it.
 fn create_session(broker: &mut Broker, version: i16, fetch: &DelayedFetch) -> i32 {
     let slots = usize::try_from(broker.config.max_incremental_fetch_session_cache_slots);
     let limits = Limits {
@@ -189,7 +193,7 @@ fn create_session(broker: &mut Broker, version: i16, fetch: &DelayedFetch) -> i3
     broker.clients.fetch_sessions.create(now_ms, limits, by_id, parts)
 }
 
-/// Drops what the session's client knows already.
+/// Removes the partitions that have not changed since the session's previous response.
 fn keep_news(broker: &mut Broker, session: i32, fetch: &mut DelayedFetch) {
     let sessions = &mut broker.clients.fetch_sessions;
     for topic in &mut fetch.topics {

@@ -1,4 +1,4 @@
-//! A Fetch that is under way: what is kept of it, partition by partition.
+//! The per-partition state of an in-flight Fetch request.
 
 use alloc::vec::Vec;
 
@@ -10,31 +10,32 @@ use crate::store::Batches;
 use crate::time::Timestamp;
 use crate::types::{Isolation, Offset, PartitionId, TopicId, TopicName};
 
-/// A Fetch that waits.
+/// An in-flight Fetch request.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedFetch {
     pub(super) isolation: Isolation,
-    /// Another broker asks, or who says so. No broker follows this one.
+    /// Whether the request has a broker's replica id. This broker never has followers.
     pub(super) is_follower: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: i32,
     pub(super) deadline: Timestamp,
     pub(super) topics: Vec<Topic>,
-    /// Bytes there were when it was last looked at, over all partitions.
+    /// The bytes available across all partitions at the last check.
     pub(super) total: usize,
     pub(super) session: Use,
-    /// Reads of files that are under way; nothing is evaluated anew before they are back.
+    /// The number of file reads in flight. The request is not evaluated again until they complete.
     pub(super) reads: usize,
-    /// Where each partition is in `topics`, ascending; empty until it waits for them to move.
+    /// The position of each partition in `topics`, sorted by partition. Empty until the request
+    /// starts waiting for data.
     pub(super) watched: Vec<(PartitionId, usize, usize)>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
     pub(super) name: TopicName,
-    /// Whether there is a topic of the id that was sent; one that was named counts as known.
+    /// Whether the requested topic id exists. Always `true` for a topic requested by name.
     pub(super) is_known: bool,
-    /// The name in the request: "" from v13 on.
+    /// The topic name in the request; empty from v13 on.
     pub(super) sent: TopicName,
     pub(super) topic_id: TopicId,
     pub(super) partitions: Vec<Part>,
@@ -46,26 +47,28 @@ pub(super) struct Part {
     pub(super) id: Result<PartitionId, ErrorCode>,
     pub(super) offset: Offset,
     pub(super) leader_epoch: i32,
-    /// Of the last record that the client has; -1 when it does not say.
+    /// The leader epoch of the last record that the client fetched, or -1 if not set.
     pub(super) last_fetched_epoch: i32,
     pub(super) max_bytes: i32,
     pub(super) data: PartitionData,
     pub(super) found: Batches,
-    /// The file that holds what was not read of them, once the answer leaves.
+    /// The file region of the records that were not read into memory. Set just before the response
+    /// is sent.
     pub(super) run: Option<FileRun>,
-    /// Bytes there were when it was last looked at.
+    /// The bytes available at the last check.
     pub(super) bytes: usize,
-    /// Its answer does not wait for more: it is an error, or tells of a diverging epoch.
+    /// Whether the partition requires an immediate response, because of an error or a diverging
+    /// epoch.
     pub(super) is_due: bool,
 }
 
-/// What becomes of the answer.
+/// The way a Fetch request uses fetch sessions.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Use {
-    /// It is a full one.
+    /// A full fetch without a session.
     Sessionless,
-    /// It is a full one, and the first of a session.
+    /// A full fetch that creates a session.
     Creates,
-    /// It tells what is new to the session, which has to be at this epoch still.
+    /// An incremental fetch. The session must still be at this epoch when the response is built.
     Continues { id: i32, epoch: i32 },
 }

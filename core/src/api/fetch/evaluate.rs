@@ -1,4 +1,5 @@
-//! Looks at what there is for a Fetch: answers it, or lets it wait for its partitions to move.
+//! Evaluates a Fetch request, and either completes it or parks it until its partitions have more
+//! data.
 
 use alloc::vec::Vec;
 
@@ -21,7 +22,7 @@ use crate::partition::Partition;
 use crate::store::{Batches, ReadId, ReadOutcome, StorageError, Store, Wanted};
 use crate::types::{Isolation, PartitionId};
 
-/// Reads what there is, and answers or waits.
+/// Reads the available records, then responds or waits.
 pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: DelayedFetch) {
     forbid(broker, &context, &mut fetch);
     let id = context.id;
@@ -39,8 +40,8 @@ pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: Delayed
                     part.bytes = counted(&broker.store, part, isolation, &broker.partitions, limit);
                     total = total.saturating_add(part.bytes);
                     first &= bytes == 0;
-                    // Kafka answers up to the limit, in the middle of a batch: as much is taken
-                    // from what the next ones may have.
+                    // Kafka fills the response up to the limit, even in the middle of a batch.
+                    // Deduct the same amount from the budget of the following partitions.
                     let used =
                         if bytes == 0 || part.bytes == usize::MAX { bytes } else { part.bytes };
                     budget = budget.saturating_sub(i32::try_from(used).unwrap_or(i32::MAX)).max(0);
@@ -57,7 +58,8 @@ pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: Delayed
         }
     }
     fetch.total = total;
-    // Partitions that were unknown from the start are told, but hold up nobody.
+    // Partitions that were unknown on arrival get an error but do not affect when the request
+    // completes.
     let mut known =
         fetch.topics.iter().flat_map(|topic| &topic.partitions).filter(|p| p.id.is_ok());
     let is_idle = known.clone().next().is_none();
@@ -75,12 +77,13 @@ pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: Delayed
     broker.clients.purgatory.insert(context, Delayed::Fetch(fetch));
 }
 
-/// Partitions that the client may not read, or may read no longer, have an error and no records.
+/// Fails the partitions that the client is not, or is no longer, authorized to read, and drops
+/// their records.
 fn forbid(broker: &Broker, context: &Context, fetch: &mut DelayedFetch) {
     let Some(rights) = broker.rights(context.conn) else { return };
     let may_read =
         |topic: &Topic| rights.may(Operation::Read, Resource::topic(topic.name.as_str()));
-    // What has no name is of an unknown id.
+    // An empty name means that the topic id is unknown.
     let named = fetch.topics.iter_mut().filter(|topic| !topic.name.as_str().is_empty());
     for topic in named.filter(|topic| !may_read(topic)) {
         mark!(FetchWithoutRight);
@@ -94,7 +97,8 @@ fn forbid(broker: &Broker, context: &Context, fetch: &mut DelayedFetch) {
     }
 }
 
-/// Answers, unless the files that hold what was left unread are gone since it was looked at.
+/// Responds, or evaluates the request again if a file that the response refers to has gone since
+/// the last evaluation.
 fn finish(broker: &mut Broker, context: Context, mut fetch: DelayedFetch) {
     forbid(broker, &context, &mut fetch);
     if !answer::name_files(broker, &mut fetch.topics) {
@@ -105,9 +109,10 @@ fn finish(broker: &mut Broker, context: Context, mut fetch: DelayedFetch) {
     answer::respond(broker, &context, fetch);
 }
 
-/// What a partition's answer counts for `min_bytes`. Where there is more than the limit lets
-/// through, the limit counts, also when no whole batch fits. What lies behind the segment that was
-/// read is answered at once: waiting would bring no more of it.
+/// Returns the bytes that a partition contributes to `min_bytes`. If more data is available than
+/// the limit allows, the limit counts, even if no complete batch fits. If more data lies beyond the
+/// segment that was read, returns `usize::MAX` to respond immediately, since waiting would not
+/// enlarge the response.
 fn counted(
     store: &Store,
     part: &Part,
@@ -133,7 +138,7 @@ enum Read {
     Pending(ReadId),
 }
 
-/// Fills one partition's answer as far as it can be at once.
+/// Fills in one partition's response, or starts a file read for it.
 fn read_part(
     broker: &mut Broker,
     part: &mut Part,
@@ -148,7 +153,7 @@ fn read_part(
     let id = match part.id {
         Ok(id) => id,
         Err(code) => {
-            // Kafka has an empty list here and none for other errors.
+            // Kafka returns an empty list for these errors and null for the others.
             data.aborted_transactions = Some(Vec::new());
             return fail(part, data, code);
         }
@@ -194,7 +199,7 @@ fn read_part(
     let outcome = if part.offset >= bound {
         ReadOutcome::Ready(Batches::default())
     } else {
-        // Kafka fails where it is to read less than nothing.
+        // Kafka fails a read with a negative size limit.
         let Ok(max_bytes) = u32::try_from(limit) else {
             let data = empty_answer(part.index);
             return fail(part, data, ErrorCode::InvalidRequest);
@@ -245,8 +250,8 @@ pub(crate) fn check_epoch(partition: &Partition, asked: i32) -> Result<(), Error
     }
 }
 
-/// Where the client's log leaves this one: its last record is of an epoch that ended before, or
-/// that was never here. It has to go back to there.
+/// Returns the epoch and offset that the client must truncate to, if its log diverges from this
+/// one. It diverges if its last fetched epoch ended before the fetch offset or never existed here.
 fn diverging_epoch(
     partition: &Partition,
     part: &Part,
@@ -259,7 +264,7 @@ fn diverging_epoch(
         return Err(ErrorCode::OffsetOutOfRange);
     }
     let diverges = epoch < part.last_fetched_epoch || end < part.offset;
-    // What is not persisted may be taken back: nobody is sent there.
+    // Cap at the high watermark, because unpersisted records may be rolled back.
     let end_offset = end.min(partition.high_watermark());
     Ok(diverges.then(|| EpochEndOffset { epoch, end_offset, ..Default::default() }))
 }
@@ -271,8 +276,8 @@ const fn storage_code(error: StorageError) -> ErrorCode {
     }
 }
 
-/// Puts batches into a partition's answer, and beside them the aborted transactions that reach
-/// into them. The list is there, maybe empty, for read_committed, and null otherwise.
+/// Stores the batches in a partition's response, with the aborted transactions that overlap them.
+/// The list is present, possibly empty, for `read_committed`, and null otherwise.
 fn set_records(
     broker: &Broker,
     part: &mut Part,
@@ -283,14 +288,14 @@ fn set_records(
 ) {
     let is_empty = found.bytes() == 0;
     let log = part.id.ok().and_then(|id| broker.partitions.get(&id));
-    // Kafka has no list at all where the next batch is larger than the limit.
+    // Kafka returns a null list if the next batch is larger than the limit.
     let is_cut = |log: &Partition| {
         is_empty && limit > 0 && part.offset < log.fetch_bound(Isolation::ReadCommitted)
     };
     if isolation == Isolation::ReadCommitted
         && let Some(partition) = log.filter(|log| !is_cut(log))
     {
-        // Where nothing is answered there is nothing to hide, as in Kafka.
+        // As in Kafka, a response without records lists no aborted transactions.
         let aborted =
             if is_empty { Vec::new() } else { partition.aborted_in(part.offset, found.end) };
         data.aborted_transactions = Some(
@@ -308,7 +313,7 @@ fn set_records(
     part.found = found;
 }
 
-/// A read of a file is back.
+/// Handles a completed file read.
 pub(crate) fn read_done(
     broker: &mut Broker,
     context: Context,
@@ -320,8 +325,8 @@ pub(crate) fn read_done(
     let isolation = fetch.isolation;
     let part = &mut fetch.topics[topic].partitions[partition];
     let data = core::mem::take(&mut part.data);
-    // What became of the log while the file was read: the aborted transactions of deleted records
-    // are forgotten, and without them the records would count as committed.
+    // The log may have changed during the read. The aborted transactions of deleted records are
+    // discarded, and without them the client would treat those records as committed.
     let is_here = part.id.is_ok_and(|id| broker.partitions.contains_key(&id));
     match result {
         Ok(_) if !is_here => {
@@ -345,7 +350,8 @@ pub(crate) fn read_done(
     broker.clients.purgatory.insert(context, Delayed::Fetch(fetch));
 }
 
-/// A partition moved: its high watermark, its last stable offset, or it is gone.
+/// Rechecks the fetches that wait on a partition after its high watermark or last stable offset has
+/// advanced, or it has been removed.
 pub(crate) fn partition_moved(broker: &mut Broker, partition: PartitionId) {
     for id in broker.clients.purgatory.watchers_of(partition) {
         let (partitions, store) = (&broker.partitions, &broker.store);
@@ -361,7 +367,7 @@ pub(crate) fn partition_moved(broker: &mut Broker, partition: PartitionId) {
     }
 }
 
-/// Its time is over: it is answered with what there is, once no read is under way.
+/// Completes an expired Fetch with the available data, once no read is in flight.
 pub(crate) fn timed_out(broker: &mut Broker, context: Context, fetch: DelayedFetch) {
     if fetch.reads > 0 {
         return broker.clients.purgatory.insert(context, Delayed::Fetch(fetch));
@@ -369,8 +375,9 @@ pub(crate) fn timed_out(broker: &mut Broker, context: Context, fetch: DelayedFet
     evaluate(broker, context, fetch);
 }
 
-/// Looks at one partition of a waiting Fetch, and says whether there may be enough now. It never
-/// says no when an evaluation of everything would answer.
+/// Checks one partition of a delayed Fetch and returns whether the request may now complete. False
+/// positives are possible, but it never returns `false` if a full evaluation would complete the
+/// request.
 fn may_be_done(
     fetch: &mut DelayedFetch,
     partitions: &Partitions,
@@ -412,7 +419,7 @@ fn may_be_done(
     enough
 }
 
-/// Waits for its partitions to move, and for its deadline.
+/// Registers the request as a watcher of its partitions and sets its deadline timer.
 fn watch(broker: &mut Broker, id: RequestId, fetch: &mut DelayedFetch) {
     for (topic, entry) in fetch.topics.iter().enumerate() {
         for (index, part) in entry.partitions.iter().enumerate() {
@@ -426,7 +433,7 @@ fn watch(broker: &mut Broker, id: RequestId, fetch: &mut DelayedFetch) {
     broker.timers.set(fetch.deadline, Timer::Deadline(id));
 }
 
-/// A Fetch that ends lets go of its partitions and its timer.
+/// Removes a finished Fetch from the partition watchers and cancels its timer.
 pub(crate) fn release(broker: &mut Broker, id: RequestId, fetch: &DelayedFetch) {
     for (partition, ..) in &fetch.watched {
         broker.clients.purgatory.unwatch(*partition, id);

@@ -1,10 +1,12 @@
-//! Fetch, long poll included, with and without a session (KIP-227; `docs/protocol.md` §8.3).
+//! Fetch, including long polling and fetch sessions (KIP-227; `docs/protocol.md` §8.3).
 //!
-//! A Fetch is evaluated when it arrives; it is answered when its bytes reach `min_bytes`, when a
-//! partition has an error, or at its deadline. A partition that has more than its limit counts as
-//! much as the limit. While it waits, a partition that moves is looked at
-//! by itself: only when that may be enough is everything evaluated anew, so that a consumer of a
-//! thousand partitions does not make each append to one of them a thousand times as dear.
+//! A Fetch is evaluated on arrival. It completes when the available bytes reach `min_bytes`, when a
+//! partition has an error, or at its deadline. A partition with more data than its limit counts as
+//! the limit.
+//!
+//! While a Fetch waits, an append causes only the affected partition to be checked. The whole
+//! request is evaluated again only if that check shows that it may complete. The cost of an append
+//! therefore does not grow with the number of partitions that a consumer fetches.
 
 mod answer;
 pub(super) mod delayed;
@@ -31,10 +33,11 @@ use crate::store::Batches;
 use crate::types::{Isolation, TopicId, TopicName, TopicPartition};
 use crate::wire::Request;
 
-/// From this version a Fetch names its replica in a tagged field.
+/// The first Fetch version that carries the replica id in a tagged field.
 const BY_TAG: i16 = 15;
 
-/// The replica id of a log that moves to another directory, which reads whatever there is.
+/// The replica id of a future replica (a log being moved to another directory). It ignores the
+/// isolation level.
 const FUTURE_REPLICA: i32 = -3;
 
 pub(crate) fn handle(broker: &mut Broker, context: Context, request: FetchRequestData) {
@@ -51,7 +54,7 @@ pub(crate) fn handle(broker: &mut Broker, context: Context, request: FetchReques
         }
         _ => of_request(broker, &request, context.version),
     };
-    // Kafka reads the isolation level when it has a partition to read.
+    // Kafka validates the isolation level only if there is a partition to read.
     let rights = broker.rights(context.conn);
     let may_read = |topic: &&Topic| {
         let on = Resource::topic(topic.name.as_str());
@@ -76,7 +79,7 @@ pub(crate) fn handle(broker: &mut Broker, context: Context, request: FetchReques
     let fetch = DelayedFetch {
         isolation,
         is_follower: replica >= 0,
-        // More than fits into the answer would be waited for in vain.
+        // Cap at `max_bytes`: there is no point in waiting for more than the response can hold.
         min_bytes: usize::try_from(request.min_bytes)
             .unwrap_or(0)
             .min(not_negative(max_bytes) as usize),
@@ -91,7 +94,7 @@ pub(crate) fn handle(broker: &mut Broker, context: Context, request: FetchReques
     evaluate(broker, context, fetch);
 }
 
-/// Kafka's `FetchManager.newContext`.
+/// Determines how the request uses fetch sessions, like Kafka's `FetchManager.newContext`.
 fn take_up(
     broker: &mut Broker,
     version: i16,
@@ -118,7 +121,7 @@ pub(super) fn not_negative(bytes: i32) -> u32 {
     u32::try_from(bytes).unwrap_or(0)
 }
 
-/// The partitions that a request names, in its order.
+/// Returns the partitions listed in a request, in request order.
 fn named(request: &FetchRequestData) -> impl Iterator<Item = (Key, Cached)> {
     request.topics.iter().flat_map(|topic| {
         let name = TopicName::from(topic.topic.as_str());
@@ -135,9 +138,11 @@ fn named(request: &FetchRequestData) -> impl Iterator<Item = (Key, Cached)> {
     })
 }
 
-/// The partitions of a full request. One that is named again is fetched once, as it was named last.
+/// Returns the partitions of a full fetch request. A duplicate partition is fetched once, with the
+/// parameters of its last entry.
 fn of_request(broker: &Broker, request: &FetchRequestData, version: i16) -> Vec<Topic> {
-    // Most requests name the partitions of one topic in their order, and none again.
+    // Fast path: most requests list the partitions of one topic in ascending order, without
+    // duplicates.
     if let [topic] = &request.topics[..]
         && topic.partitions.windows(2).all(|pair| pair[0].partition < pair[1].partition)
     {
@@ -155,7 +160,7 @@ fn of_request(broker: &Broker, request: &FetchRequestData, version: i16) -> Vec<
     by_topic(broker, wanted.iter(), version)
 }
 
-/// Puts partitions of one topic that follow each other together.
+/// Groups consecutive partitions of the same topic.
 fn by_topic(
     broker: &Broker,
     partitions: impl Iterator<Item = impl Borrow<(Key, Cached)>>,
@@ -193,7 +198,8 @@ fn known_name(broker: &Broker, by_id: bool, sent: &TopicName, id: TopicId) -> Op
 
 fn prepare(broker: &Broker, name: Option<&TopicName>, index: i32, wanted: &Cached) -> Part {
     let id = match name {
-        // A session goes on knowing the name of a topic that is gone.
+        // A session remembers a topic that has since been deleted, so its id is not reported as
+        // unknown.
         None if wanted.was_known => Err(ErrorCode::UnknownTopicOrPartition),
         None => Err(ErrorCode::UnknownTopicId),
         Some(name) => broker
@@ -205,7 +211,7 @@ fn prepare(broker: &Broker, name: Option<&TopicName>, index: i32, wanted: &Cache
         index,
         id,
         offset: wanted.offset,
-        // Every negative one stands for none here.
+        // Any negative epoch means "no epoch".
         leader_epoch: wanted.leader_epoch.max(-1),
         last_fetched_epoch: wanted.last_fetched_epoch.max(-1),
         max_bytes: wanted.max_bytes,

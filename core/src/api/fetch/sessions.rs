@@ -1,12 +1,13 @@
-//! Incremental fetch sessions (KIP-227): what a client fetches is kept, so that it names only what
-//! changes, and is told only what is new.
+//! Incremental fetch sessions (KIP-227). The broker caches the partitions that a client fetches, so
+//! that requests and responses contain only the partitions that changed.
 //!
 //! # Rules
-//! * A session is at one epoch; a request of another one is refused, so that no answer is lost
-//!   between the two sides.
-//! * A client without a session is served as well, only with more bytes: when there is no room, a
-//!   new session is not made, or an old one goes (Kafka's `FetchSessionCache`). Sessions outlive
-//!   their connections.
+//! * A request whose epoch differs from the session's is rejected, so that a lost response cannot
+//!   go unnoticed.
+//! * Sessions are only an optimization: a client without one is served with larger messages. When
+//!   the cache is full, either an old session is evicted or the new one is not created (Kafka's
+//!   `FetchSessionCache`).
+//! * Sessions outlive their connections.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -16,35 +17,38 @@ use crate::mark;
 use crate::meta::NAME_BYTES_MAX;
 use crate::types::{Offset, TopicId, TopicName};
 
-/// From this version a Fetch names its topics by id.
+/// The first Fetch version that identifies topics by id.
 pub(super) const BY_ID: i16 = 13;
-/// The epoch of a request that wants a new session.
+/// The epoch of a request that creates a new session.
 pub(super) const INITIAL_EPOCH: i32 = 0;
-/// The epoch of a request that wants none.
+/// The epoch of a request that uses no session, and closes the existing one.
 pub(super) const FINAL_EPOCH: i32 = -1;
-/// Partitions kept over all sessions, at most. Kafka bounds the sessions only.
+/// The maximum number of cached partitions across all sessions. Kafka limits only the number of
+/// sessions.
 const PARTITIONS_MAX: usize = 1 << 20;
 
-/// Bytes of a name that is kept: a little more than a topic's may have, so that one that is slightly
-/// too long costs nobody the session.
+/// The maximum length of a cached topic name, in bytes. It is slightly above the limit for topic
+/// names, so that a name that is only a little too long does not cost the client its session.
 const KEPT_NAME_BYTES_MAX: usize = NAME_BYTES_MAX + 6;
 
-/// Whether a partition may be kept: a name that no topic can have may be of any length.
+/// Returns whether a partition can be cached. The limit is needed because an invalid topic name can
+/// have any length.
 fn may_be_kept((name, ..): &Key) -> bool {
     name.as_str().len() <= KEPT_NAME_BYTES_MAX
 }
 
-/// A partition as requests name it: by name, or from v13 on by id and with an empty name.
+/// A partition as identified in requests: by topic name, or from v13 on by topic id with an empty
+/// name.
 pub(super) type Key = (TopicName, TopicId, i32);
 
-/// What a client wants of a partition, and what it was last told.
+/// The fetch parameters of a partition, and the offsets last returned for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Cached {
     pub(super) offset: Offset,
     pub(super) leader_epoch: i32,
     pub(super) last_fetched_epoch: i32,
     pub(super) max_bytes: i32,
-    /// There was a topic of its id when it was last told.
+    /// Whether the topic id was known in an earlier response.
     pub(super) was_known: bool,
     high_watermark: Offset,
     log_start: Offset,
@@ -69,7 +73,7 @@ impl Cached {
     }
 }
 
-/// What an answer says of a partition.
+/// The fields of a partition response that decide whether an incremental response includes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Told {
     pub(super) has_records: bool,
@@ -87,44 +91,44 @@ struct Session {
     used_ms: u64,
     made_ms: u64,
     next_place: u64,
-    /// In the order in which they are read.
+    /// The cached partitions, in read order.
     partitions: BTreeMap<u64, (Key, Cached)>,
     places: BTreeMap<Key, u64>,
 }
 
-/// How much is kept.
+/// The limits of the session cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// Sessions at most.
+    /// The maximum number of sessions.
     pub(super) slots: usize,
-    /// How long a session must be unused before any other may take its place (Kafka's
+    /// How long a session must be unused before any new session may evict it (Kafka's
     /// `incrementalFetchSessionEvictionMs`), in ms.
     pub(super) eviction_ms: u64,
 }
 
-/// All sessions.
+/// The fetch session cache.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FetchSessions {
     sessions: BTreeMap<i32, Session>,
-    /// By last use: the first is the next to go.
+    /// The sessions ordered by last use. The first is the next eviction candidate.
     by_use: BTreeSet<(u64, i32)>,
     partitions: usize,
     ids: IdSource,
 }
 
 impl FetchSessions {
-    /// No session yet; ids are drawn from the entropy.
+    /// Creates an empty cache. Session ids are derived from `entropy`.
     pub(crate) const fn new(entropy: u128) -> Self {
         Self {
             sessions: BTreeMap::new(),
             by_use: BTreeSet::new(),
             partitions: 0,
-            // Apart from the ids of topics, which are drawn from the same entropy.
+            // Use a different sequence from topic ids, which are derived from the same entropy.
             ids: IdSource::new(entropy ^ 0x6665_7463_6820_7365_7373),
         }
     }
 
-    /// Ends a session, if there is one of that id.
+    /// Removes the session with this id, if it exists.
     pub(super) fn remove(&mut self, id: i32) {
         if let Some(session) = self.sessions.remove(&id) {
             self.by_use.remove(&(session.used_ms, id));
@@ -132,7 +136,8 @@ impl FetchSessions {
         }
     }
 
-    /// Makes a session of what a full fetch asked for and was told; 0 when there is no room.
+    /// Creates a session from a full fetch and its response. Returns the session id, or 0 if the
+    /// session cannot be cached.
     pub(super) fn create(
         &mut self,
         now_ms: u64,
@@ -167,8 +172,8 @@ impl FetchSessions {
         id
     }
 
-    /// Kafka's `tryEvict`: a session that is not used any more goes, else one that is old and
-    /// smaller than the new one.
+    /// Evicts sessions until the new one fits, like Kafka's `tryEvict`: stale sessions first, then
+    /// old sessions that are smaller than the new one. Returns whether it fits.
     fn make_room(&mut self, now_ms: u64, limits: Limits, size: usize) -> bool {
         let Limits { slots, eviction_ms } = limits;
         if slots == 0 || size > PARTITIONS_MAX {
@@ -192,7 +197,8 @@ impl FetchSessions {
         true
     }
 
-    /// Any positive number that is not in use; hard to guess, as sessions are found by it alone.
+    /// Returns an unused positive id. Ids must be hard to guess, because the id alone identifies a
+    /// session.
     fn new_id(&mut self) -> i32 {
         loop {
             let id = (self.ids.next_id().0 & 0x7fff_ffff) as i32;
@@ -202,11 +208,13 @@ impl FetchSessions {
         }
     }
 
-    /// Takes the changes of an incremental request. The session's next epoch; `None` when nothing
-    /// is left in it, which ends it.
+    /// Applies an incremental request to its session. Returns the next epoch, or `None` if the
+    /// session has no partitions left and was closed.
     ///
     /// # Errors
-    /// When there is no such session, or it is at another epoch, or names its topics otherwise.
+    /// Fails if the session does not exist, is at a different epoch, or disagrees with the request
+    /// on the use of topic ids. A session that would exceed the cache limits is closed and reported
+    /// as not found.
     pub(super) fn update(
         &mut self,
         now_ms: u64,
@@ -256,18 +264,19 @@ impl FetchSessions {
         Ok(Some(next))
     }
 
-    /// The partitions of a session, in the order in which they are to be read.
+    /// Returns the partitions of a session in read order.
     pub(super) fn partitions(&self, id: i32) -> impl Iterator<Item = &(Key, Cached)> {
         self.sessions.get(&id).into_iter().flat_map(|session| session.partitions.values())
     }
 
-    /// Whether the session is there still, and at that epoch.
+    /// Returns whether the session still exists and is at `epoch`.
     pub(super) fn is_at(&self, id: i32, epoch: i32) -> bool {
         self.sessions.get(&id).is_some_and(|session| session.epoch == epoch)
     }
 
-    /// Whether the client has to be told; it then counts as told. What has records goes to the
-    /// end of the line, so that the others come first the next time.
+    /// Records a partition's response and returns whether it must be sent. A partition that
+    /// returned records moves to the end of the read order, so that the others are read first next
+    /// time.
     pub(super) fn tell(&mut self, id: i32, key: &Key, told: &Told) -> bool {
         let Some(session) = self.sessions.get_mut(&id) else { return true };
         let Some(place) = session.places.get(key).copied() else { return true };
@@ -300,10 +309,11 @@ impl Session {
 }
 
 impl Cached {
-    /// Whether what is told is new (`CachedPartition.maybeUpdateResponseData`).
+    /// Updates the cached offsets and returns whether the response must be sent
+    /// (`CachedPartition.maybeUpdateResponseData`).
     fn take(&mut self, told: &Told) -> bool {
         let moved = self.high_watermark != told.high_watermark || self.log_start != told.log_start;
-        // After an error the partition is told again when it is well.
+        // Reset after an error, so that the partition is included again once it recovers.
         self.high_watermark = if told.failed { -1 } else { told.high_watermark };
         self.log_start = told.log_start;
         self.was_known |= told.is_known;
@@ -348,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn only_news_is_told() {
+    fn incremental_response_includes_only_changed_partitions() {
         let mut sessions = FetchSessions::new(7);
         let id = make(&mut sessions, 0, 10, 2);
         assert!(id > 0);
@@ -367,11 +377,11 @@ mod tests {
         for (at, (told, news)) in table.into_iter().enumerate() {
             assert_eq!(sessions.tell(id, &key(0), &told), news, "step {at}");
         }
-        assert!(sessions.tell(id, &key(9), &told(1)), "what is not kept is told");
+        assert!(sessions.tell(id, &key(9), &told(1)), "an uncached partition is always included");
     }
 
     #[test]
-    fn names_that_no_topic_can_have_are_not_kept() {
+    fn oversized_topic_names_are_not_cached() {
         let mut sessions = FetchSessions::new(7);
         let key = |bytes| (TopicName::from(&*"x".repeat(bytes)), TopicId::default(), 0);
         let limits = Limits { slots: 10, eviction_ms: EVICTION_MS };
@@ -385,12 +395,16 @@ mod tests {
         assert!(id > 0);
         let changed = [(key(9), cached()), (key(30_000), cached())].into_iter();
         let updated = sessions.update(1, id, 1, false, changed, empty());
-        assert_eq!(updated, Err(ErrorCode::FetchSessionIdNotFound), "without a session it works");
+        assert_eq!(
+            updated,
+            Err(ErrorCode::FetchSessionIdNotFound),
+            "the client must fall back to a full fetch"
+        );
         assert_eq!(sessions.partitions, 0);
     }
 
     #[test]
-    fn what_had_records_is_read_last_the_next_time() {
+    fn partition_that_returned_records_moves_to_end_of_read_order() {
         let mut sessions = FetchSessions::new(7);
         let id = make(&mut sessions, 0, 10, 3);
         sessions.tell(id, &key(0), &Told { has_records: true, ..told(5) });
@@ -400,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_checked_and_moves_the_epoch() {
+    fn incremental_request_is_validated_and_bumps_the_epoch() {
         let mut sessions = FetchSessions::new(7);
         let id = make(&mut sessions, 0, 10, 1);
         let mut step = |id, epoch, by_id| sessions.update(1, id, epoch, by_id, empty(), empty());
@@ -412,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_whose_partitions_are_all_forgotten_ends() {
+    fn session_is_closed_when_all_partitions_are_forgotten() {
         let mut sessions = FetchSessions::new(7);
         let id = make(&mut sessions, 0, 10, 1);
         let ended = sessions.update(1, id, 1, false, empty(), core::iter::once(key(0)));
@@ -422,17 +436,17 @@ mod tests {
     }
 
     #[test]
-    fn the_unused_goes_first_then_the_old_and_small_and_nothing_that_is_young() {
+    fn eviction_prefers_stale_then_old_smaller_sessions() {
         let mut sessions = FetchSessions::new(7);
         let first = make(&mut sessions, 0, 2, 3);
         let second = make(&mut sessions, 10, 2, 1);
-        assert_eq!(make(&mut sessions, 20, 2, 9), 0, "both are young");
+        assert_eq!(make(&mut sessions, 20, 2, 9), 0, "both sessions are too recent to evict");
         assert_eq!(sessions.update(100_000, second, 1, false, empty(), empty()), Ok(Some(2)));
         let third = make(&mut sessions, 120_001, 2, 1);
-        assert!(third > 0 && !sessions.is_at(first, 1), "the first was not used for long");
-        assert_eq!(make(&mut sessions, 130_000, 2, 1), 0, "no smaller one");
+        assert!(third > 0 && !sessions.is_at(first, 1), "the first session is stale");
+        assert_eq!(make(&mut sessions, 130_000, 2, 1), 0, "no old session is smaller");
         let fourth = make(&mut sessions, 130_020, 2, 2);
-        assert!(fourth > 0 && !sessions.is_at(second, 2), "the second is old and smaller");
+        assert!(fourth > 0 && !sessions.is_at(second, 2), "the second session is old and smaller");
         assert_eq!(make(&mut sessions, 0, 0, 1), 0, "no slots");
     }
 }

@@ -1,12 +1,11 @@
-//! A ListOffsets that is under way: what is known of each partition, and where records are looked
-//! through.
+//! The state of an in-flight ListOffsets request: the result or scan position of each partition.
 
 use alloc::vec::Vec;
 
 use crate::error::ErrorCode;
 use crate::types::{Offset, PartitionId, TopicName};
 
-/// A ListOffsets that waits for reads.
+/// A ListOffsets request that waits for file reads.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedListOffsets {
     pub(super) topics: Vec<(TopicName, usize)>,
@@ -26,24 +25,25 @@ pub(super) struct Found {
     pub(super) leader_epoch: i32,
 }
 
-/// A walk over the records from where the index points.
+/// A scan over the records, starting at the offset given by the time index.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scan {
     pub(super) id: PartitionId,
     pub(super) next: Offset,
-    /// Records below it were deleted: they are not told, though their batch may still be there.
+    /// The log start offset. Deleted records below it are skipped, although their batch may still
+    /// exist.
     pub(super) start: Offset,
-    /// Records at or above it are not told.
+    /// Records at or above this offset are not returned.
     pub(super) bound: Offset,
-    /// The high watermark: how far may be read.
+    /// The high watermark, at which the scan stops.
     pub(super) end: Offset,
     pub(super) want: Want,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Want {
-    /// The first record that is not older.
+    /// The first record with at least this timestamp.
     AtLeast(i64),
-    /// The first record with the largest timestamp; the best so far.
+    /// The first record with the largest timestamp. Holds the best match so far.
     Largest(Option<(i64, Offset)>),
 }

@@ -1,5 +1,5 @@
-//! ListOffsets: ends, starts and look-ups by time, bounded by the isolation level
-//! (`docs/protocol.md` §8.4).
+//! ListOffsets: the earliest and latest offsets and lookups by timestamp, bounded by the isolation
+//! level (`docs/protocol.md` §8.4).
 
 pub(super) mod delayed;
 
@@ -31,12 +31,12 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
-/// The replica id of consumers; others read up to the log end.
+/// The replica id of consumers. Requests with any other id see offsets up to the log end offset.
 const CONSUMER: i32 = -1;
-/// Bytes of one read while looking for a timestamp.
+/// The size of each read during a timestamp search, in bytes.
 const SCAN_BYTES: u32 = 1 << 20;
 
-/// There is no such record.
+/// The result when no record matches.
 const NOTHING: Found = Found { timestamp: -1, offset: -1, leader_epoch: -1 };
 
 pub(super) fn handle(broker: &mut Broker, context: Context, mut request: ListOffsetsRequestData) {
@@ -102,7 +102,7 @@ struct Asked {
     version: i16,
 }
 
-/// First version that knows each special timestamp.
+/// Returns the first version that supports a special timestamp.
 const fn known_since(timestamp: i64) -> i16 {
     match timestamp {
         MAX_TIMESTAMP => 7,
@@ -157,7 +157,8 @@ fn look_up(broker: &Broker, to: &TopicPartition, asked: &Asked) -> Part {
     }
 }
 
-/// Reads on until the record is found, the end is reached, or a file has to be read.
+/// Continues a partition's scan until it finds the record, reaches the end, or has to wait for a
+/// file read.
 fn go_on(broker: &mut Broker, request: RequestId, list: &mut DelayedListOffsets, part: usize) {
     while let (_, Part::Scanning(scan)) = &mut list.parts[part] {
         let outcome = if scan.next >= scan.end {
@@ -200,7 +201,7 @@ pub(super) fn read_done(
     answer_or_wait(broker, context, list);
 }
 
-/// Looks through what was read; `None` when the search has to go on behind it.
+/// Searches the batches of one read. Returns `None` if the scan must continue after them.
 fn look_through(
     broker: &Broker,
     scan: &mut Scan,
@@ -258,7 +259,8 @@ fn end_of_scan(broker: &Broker, scan: &Scan) -> Found {
     }
 }
 
-/// A record that the isolation level hides is not told, nor is one after it.
+/// Returns the record's timestamp and offset, or "not found" if the isolation level hides it. The
+/// scan does not continue past a hidden record.
 fn visible(broker: &Broker, scan: &Scan, timestamp: i64, offset: Offset) -> Found {
     let Some(partition) = broker.partitions.get(&scan.id) else { return NOTHING };
     if offset >= scan.bound {
@@ -268,7 +270,7 @@ fn visible(broker: &Broker, scan: &Scan, timestamp: i64, offset: Offset) -> Foun
     Found { timestamp, offset, leader_epoch }
 }
 
-/// Answers when every partition is done.
+/// Responds if every partition is done, and otherwise parks the request.
 fn answer_or_wait(broker: &mut Broker, context: Context, list: DelayedListOffsets) {
     if list.parts.iter().any(|(_, part)| matches!(part, Part::Scanning(_))) {
         return broker.clients.purgatory.insert(context, Delayed::ListOffsets(list));

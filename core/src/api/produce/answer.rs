@@ -1,4 +1,4 @@
-//! The answer to a Produce (`docs/protocol.md` §2.3 and §2.4).
+//! Builds the Produce response (`docs/protocol.md` §2.3 and §2.4).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -19,7 +19,7 @@ use crate::io::Output;
 use crate::mark;
 use crate::wire::Response;
 
-/// The same code for every partition, whatever else was found.
+/// Responds with the same error for every partition, replacing any earlier results.
 pub(super) fn fail(
     broker: &mut Broker,
     context: &Context,
@@ -32,7 +32,7 @@ pub(super) fn fail(
     respond(broker, context, produce);
 }
 
-/// Answers; every part has its result.
+/// Sends the response once every partition has a result.
 pub(super) fn respond(broker: &mut Broker, context: &Context, produce: DelayedProduce) {
     let id = context.id;
     let throttle_time_ms = broker.charge_written(context, produce.bytes);
@@ -80,7 +80,7 @@ fn leader_of(broker: &Broker, part: &Part) -> Option<Leader> {
     broker.leader_of(part.id?)
 }
 
-/// Where those are found who lead what this node does not.
+/// Returns the endpoints of the leaders of the partitions that this node does not lead.
 fn endpoints(broker: &Broker, parts: &[Part]) -> Vec<NodeEndpoint> {
     let parts = parts.iter().filter(|part| is_not_leader(part));
     let leaders = parts.filter_map(|part| leader_of(broker, part)).map(|leader| leader.node);

@@ -1,4 +1,4 @@
-//! Appends what a Produce brings, once nothing has to be verified any more.
+//! Appends the batches of a Produce request after verification.
 
 use super::delayed::{DelayedProduce, Part};
 use super::result::PartResult;
@@ -13,7 +13,8 @@ use crate::partition::{Appended, Origin, Partition};
 /// The client id that may write to internal topics (Kafka's `AdminClient`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// Every part is verified or needs no verification: appends what is left, in one turn.
+/// Appends the batches of all pending partitions in one turn. Each must have been verified or need
+/// no verification.
 pub(super) fn append_all(broker: &mut Broker, context: &Context, produce: &mut DelayedProduce) {
     let acks_valid = matches!(produce.acks, -1..=1);
     let admin = &*context.client_id == ADMIN_CLIENT_ID;
@@ -24,7 +25,10 @@ pub(super) fn append_all(broker: &mut Broker, context: &Context, produce: &mut D
         } else if part.topic.is_internal() && !admin {
             Err(PartResult::code(ErrorCode::InvalidTopicException))
         } else if broker.is_behind() {
-            Err(PartResult::message(ErrorCode::NotEnoughReplicas, "Too much waits for the bucket."))
+            Err(PartResult::message(
+                ErrorCode::NotEnoughReplicas,
+                "Too much data is waiting to be uploaded to the bucket.",
+            ))
         } else {
             append_part(broker, context.id, index, part)
         };
@@ -34,8 +38,9 @@ pub(super) fn append_all(broker: &mut Broker, context: &Context, produce: &mut D
             Err(result) => produce.set_result(index, result),
         }
     }
-    // The timeout is for other members that have to confirm. A sole node's own disk is waited for:
-    // its records would be there, and who is told otherwise writes them again.
+    // The timeout applies only in a cluster, where an append may need confirmation from other
+    // brokers. A standalone node always waits for its disk: the records would be persisted anyway,
+    // and a client that got a timeout would write them again.
     if produce.open > 0 && produce.acks != 0 && broker.is_member() {
         broker.timers.set(produce.deadline, Timer::Deadline(context.id));
     }
@@ -48,7 +53,7 @@ fn count(broker: &mut Broker, part: &Part, result: &Result<Appended, PartResult>
             let records = u64::from(batch.header().record_count.unsigned_abs());
             Some((records, batch.bytes().len() as u64))
         }
-        // It was written before.
+        // A duplicate batch.
         (Ok(_), _) => Some((0, 0)),
         (Err(_), _) => None,
     };
@@ -83,8 +88,8 @@ fn append_part(
     Ok(appended)
 }
 
-/// The answer to a faulty batch once it is its turn: the topic's size limit comes before what
-/// only a look into the batch shows.
+/// Returns the result for an invalid batch. The topic's size limit takes precedence over errors
+/// that are found only by inspecting the batch's contents.
 fn refuse_fault(broker: &Broker, part: &Part, fault: &BatchFault) -> PartResult {
     let limit = broker.log_config(&part.topic).max_message_bytes;
     let too_large = i32::try_from(fault.size).map_or(true, |size| size > limit);

@@ -1,4 +1,4 @@
-//! A Produce that is under way: what is kept of it, partition by partition.
+//! The per-partition state of an in-flight Produce request.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,28 +11,29 @@ use crate::partition::{Appended, Guard, Partition};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicId, TopicName};
 
-/// A Produce that is under way.
+/// An in-flight Produce request.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedProduce {
     pub(super) transactional_id: Option<String>,
     pub(super) acks: i16,
-    /// Bytes of its records.
+    /// The total size of its records, in bytes.
     pub(super) bytes: usize,
     pub(super) deadline: Timestamp,
-    /// When the transaction coordinator was first asked.
+    /// The time of the first verification attempt.
     pub(super) verifying_since: Option<Timestamp>,
-    /// The topics of the answer: name, id, number of partitions.
+    /// The topics of the response: name, id and number of partitions.
     pub(super) topics: Vec<(TopicName, TopicId, usize)>,
     pub(super) parts: Vec<Part>,
-    /// Parts without a result.
+    /// The number of partitions without a result.
     pub(super) open: usize,
-    /// Set while a `VerifyAgain` timer runs.
+    /// The deadline of the `VerifyAgain` timer, while one is set.
     pub(super) retry_at: Option<Timestamp>,
-    /// It waits for an earlier one of its connection ([`line`](mod@super::line)).
+    /// Whether it is queued behind an earlier request on the same connection
+    /// ([`line`](mod@super::line)).
     pub(super) is_in_line: bool,
 }
 
-/// One partition of a Produce.
+/// One partition of a Produce request.
 #[derive(Clone, Debug)]
 pub(super) struct Part {
     pub(super) index: i32,
@@ -40,15 +41,15 @@ pub(super) struct Part {
     pub(super) id: Option<PartitionId>,
     pub(super) batch: Option<Result<CheckedBatch, BatchFault>>,
     pub(super) guard: Option<Guard>,
-    /// The coordinator's word is awaited.
+    /// Whether verification by the coordinator is in flight.
     pub(super) verifying: bool,
-    /// What the answer will say once the append is persisted.
+    /// The append result to return once it is persisted.
     pub(super) appended: Option<Appended>,
     pub(super) result: Option<PartResult>,
 }
 
 impl Part {
-    /// The header of its batch, also of one that is faulty, as far as it can be read.
+    /// Returns the batch header, even for an invalid batch if its header could be read.
     pub(super) fn header(&self) -> Option<&BatchHeader> {
         match self.batch.as_ref()? {
             Ok(batch) => Some(batch.header()),
@@ -68,8 +69,8 @@ impl DelayedProduce {
         }
     }
 
-    /// One partition's append is on disk (or what it duplicates is), or is taken back. Whether that
-    /// was the last one.
+    /// Records that a partition's append (or the batch that it duplicates) was persisted or rolled
+    /// back. Returns whether all partitions now have a result.
     pub(in crate::api) fn persisted(
         &mut self,
         partitions: &Partitions,
@@ -91,7 +92,7 @@ impl DelayedProduce {
         self.open == 0
     }
 
-    /// Indexes of the parts that have a batch and no result yet.
+    /// Returns the indexes of the partitions without a result.
     pub(super) fn open_parts(&self) -> Vec<usize> {
         (0..self.parts.len()).filter(|&i| self.parts[i].result.is_none()).collect()
     }

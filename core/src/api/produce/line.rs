@@ -1,9 +1,11 @@
-//! A producer's requests of one connection are appended to a partition in the order in which they came.
+//! Keeps a producer's appends to a partition in the order in which the requests arrived on the
+//! connection.
 //!
-//! A coordinator on another member answers verifications in any order. A batch that came back first
-//! would be refused for its sequence, and the one before it taken: franz-go takes that for lost
-//! records, since Apache Kafka serves one request of a connection at a time. So a Produce stands in line
-//! while an earlier one to the same partition is not appended, and mostly needs no verification then.
+//! A coordinator on another broker may complete verifications in any order. A later batch that is
+//! verified first would be rejected as out of sequence, and the earlier one then accepted. franz-go
+//! treats this as data loss, because Apache Kafka processes one request per connection at a time. A
+//! Produce request is therefore queued until earlier requests for the same partition are appended.
+//! By then it usually needs no verification.
 
 use alloc::collections::BTreeSet;
 
@@ -14,7 +16,7 @@ use crate::api::delayed::Delayed;
 use crate::io::{ConnId, RequestId};
 use crate::types::PartitionId;
 
-/// Whether an earlier request has to be appended first.
+/// Returns whether an earlier request must be appended first.
 pub(super) fn must_wait(broker: &Broker, context: &Context, produce: &DelayedProduce) -> bool {
     if !broker.is_member() || produce.transactional_id.is_none() {
         return false;
@@ -27,7 +29,7 @@ pub(super) fn must_wait(broker: &Broker, context: &Context, produce: &DelayedPro
     unappended(produce).any(|partition| awaited.contains(&partition))
 }
 
-/// The first request in line that has to wait no longer.
+/// Returns the first queued request that no longer has to wait.
 pub(super) fn next(broker: &Broker, conn: ConnId) -> Option<RequestId> {
     produces(broker, conn)
         .find(|(context, produce)| produce.is_in_line && !must_wait(broker, context, produce))

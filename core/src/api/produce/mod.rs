@@ -1,8 +1,8 @@
-//! Produce: screened batches → verification with the coordinator → append → answer when
-//! persisted.
+//! Produce: verifies the validated batches with the transaction coordinator, appends them, and
+//! responds once they are persisted.
 //!
-//! The order of checks is Kafka's (`docs/protocol.md` §2.1): the request as a whole, then topics
-//! and record sets, then the transaction (KIP-890), then acks, then each partition's own rules.
+//! Checks run in Kafka's order (`docs/protocol.md` §2.1): the request as a whole, topics and record
+//! sets, the transaction (KIP-890), acks, and finally each partition's own rules.
 
 mod answer;
 mod append;
@@ -57,13 +57,14 @@ pub(crate) fn handle(broker: &mut Broker, context: Context, request: ProduceRequ
     verify_and_append(broker, context, produce);
 }
 
-/// Topic and shape checks; parts that fail them have a result already.
+/// Checks the topics and the structure of the record sets. Partitions that fail get their result
+/// immediately.
 fn prepare(broker: &Broker, context: &Context, request: ProduceRequest) -> DelayedProduce {
     let sets = request.topics.iter().flat_map(|topic| &topic.partitions).map(|(_, set)| set);
     let bytes = sets.map(Screened::good_bytes).sum();
     let mut topics = Vec::new();
     let mut parts = Vec::new();
-    // A topic without partitions is not told, as by Kafka.
+    // As in Kafka, a topic without partitions is omitted from the response.
     for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let by_id = context.version >= 13;
         let name = if by_id {
@@ -111,8 +112,8 @@ fn prepare(broker: &Broker, context: &Context, request: ProduceRequest) -> Delay
     }
 }
 
-/// A record set whose shape is wrong has its answer at once; other faults take part in the
-/// transaction step first.
+/// Fails a partition immediately if its record set is structurally invalid. Other batch errors are
+/// reported after transaction verification.
 fn screen_part(part: &mut Part, set: Screened) {
     match set {
         Screened::Batch(batch) => part.batch = Some(Ok(batch)),
@@ -124,7 +125,8 @@ fn screen_part(part: &mut Part, set: Screened) {
     }
 }
 
-/// One request may carry one producer only (`ReplicaManager.handleProduceAppend`).
+/// Returns whether the request has transactional batches from more than one producer, which is not
+/// allowed (`ReplicaManager.handleProduceAppend`).
 fn several_producers(produce: &DelayedProduce) -> bool {
     let mut producers = produce
         .parts
@@ -136,7 +138,7 @@ fn several_producers(produce: &DelayedProduce) -> bool {
     producers.any(|other| Some(other) != first)
 }
 
-/// Asks the coordinator about what has to be verified first; without any such part, appends.
+/// Starts verification with the coordinator, or appends directly if no partition needs it.
 fn verify_and_append(broker: &mut Broker, context: Context, mut produce: DelayedProduce) {
     if !verify::begin(broker, &context, &mut produce) {
         append::append_all(broker, &context, &mut produce);
@@ -144,7 +146,7 @@ fn verify_and_append(broker: &mut Broker, context: Context, mut produce: Delayed
     answer_or_wait(broker, context, produce);
 }
 
-/// What the client may write no longer, after the coordinator was waited for.
+/// Fails the partitions for which the client lost WRITE permission while the request was waiting.
 fn forbid(broker: &Broker, context: &Context, produce: &mut DelayedProduce) {
     let Some(rights) = broker.rights(context.conn) else { return };
     for part in produce.open_parts() {
@@ -154,7 +156,8 @@ fn forbid(broker: &Broker, context: &Context, produce: &mut DelayedProduce) {
     }
 }
 
-/// The coordinator has answered: retry, or append what it agreed to.
+/// Handles the coordinator's verification result: schedules a retry, or appends the verified
+/// partitions.
 pub(super) fn verified(
     broker: &mut Broker,
     context: Context,
@@ -174,7 +177,7 @@ pub(super) fn verified(
     move_line(broker, conn);
 }
 
-/// Takes up what stood in line behind a request that is appended or refused by now.
+/// Resumes the requests that were queued behind a request that has now been appended or rejected.
 fn move_line(broker: &mut Broker, conn: ConnId) {
     while let Some(id) = line::next(broker, conn)
         && let Some((context, Delayed::Produce(mut produce))) = broker.clients.purgatory.take(id)
@@ -185,7 +188,7 @@ fn move_line(broker: &mut Broker, conn: ConnId) {
     }
 }
 
-/// The time has come to ask the coordinator again, or the transaction has moved on.
+/// Retries verification after the backoff has elapsed or the transaction has changed state.
 pub(super) fn verify_again(broker: &mut Broker, context: Context, mut produce: DelayedProduce) {
     if verify::end_retry(broker, context.id, &mut produce) {
         let conn = context.conn;
@@ -196,7 +199,8 @@ pub(super) fn verify_again(broker: &mut Broker, context: Context, mut produce: D
     }
 }
 
-/// The answer may wait no longer. The batches stay; a retry is answered as a duplicate.
+/// Fails the pending partitions with `REQUEST_TIMED_OUT`. Their batches stay in the log, so a retry
+/// is detected as a duplicate.
 pub(super) fn timed_out(broker: &mut Broker, context: Context, mut produce: DelayedProduce) {
     mark!(ProduceTimedOut);
     for part in produce.open_parts() {
@@ -205,7 +209,7 @@ pub(super) fn timed_out(broker: &mut Broker, context: Context, mut produce: Dela
     answer_or_wait(broker, context, produce);
 }
 
-/// Answers when no part is open.
+/// Responds if every partition has a result, and otherwise parks the request.
 pub(super) fn answer_or_wait(broker: &mut Broker, context: Context, produce: DelayedProduce) {
     if produce.open > 0 {
         return broker.clients.purgatory.insert(context, Delayed::Produce(produce));
@@ -214,7 +218,7 @@ pub(super) fn answer_or_wait(broker: &mut Broker, context: Context, produce: Del
     answer::respond(broker, &context, produce);
 }
 
-/// A request that ends lets go of its timers.
+/// Cancels the timers of a finished request.
 pub(super) fn release(broker: &mut Broker, id: RequestId, produce: &DelayedProduce) {
     broker.timers.cancel(produce.deadline, Timer::Deadline(id));
     if let Some(at) = produce.retry_at {

@@ -1,4 +1,4 @@
-//! What is answered for one partition of a Produce.
+//! The result for one partition of a Produce request.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,7 +9,7 @@ use crate::error::ErrorCode;
 use crate::partition::{AppendError, Appended};
 use crate::types::Offset;
 
-/// What one partition's answer says.
+/// The fields of one partition's Produce response.
 #[derive(Clone, Debug)]
 pub(super) struct PartResult {
     pub(super) code: ErrorCode,
@@ -36,13 +36,14 @@ impl PartResult {
         Self { message: Some(message.into()), ..Self::code(code) }
     }
 
-    /// A faulty batch. Kafka names single records only for what it refuses by the topic's
-    /// settings.
+    /// Returns the result for an invalid batch. It has no per-record errors: Kafka reports those
+    /// only for records that violate the topic's config.
     pub(super) fn fault(fault: &BatchFault) -> Self {
         Self::message(fault.into(), alloc::format!("{fault}"))
     }
 
-    /// A refused append. Which refusals carry the log start is Kafka's choice.
+    /// Returns the result for a rejected append. Which errors include the log start offset follows
+    /// Kafka.
     pub(super) fn refused(refused: &Refused, log_start: Option<Offset>) -> Self {
         let code = ErrorCode::from(refused);
         let bare = matches!(
@@ -69,7 +70,7 @@ impl PartResult {
         }
     }
 
-    /// An append that is persisted.
+    /// Returns the result for a persisted append.
     pub(super) fn of_append(appended: &Appended, log_start: Offset) -> Self {
         let (base_offset, log_append_time_ms) = match appended {
             Appended::New(new) => (new.base_offset, new.log_append_time_ms),

@@ -1,8 +1,9 @@
 //! Verification of transactional batches with the transaction coordinator (KIP-890).
 //!
-//! A leader appends no transactional batch that the coordinator does not know: below Produce v12
-//! it asks, from v12 on it adds the partition. The guard taken before ties the append to this very
-//! verification, so that a marker in between wins (KAFKA-15626).
+//! A leader appends a transactional batch only if the partition is part of the transaction. Below
+//! Produce v12 it verifies this with the coordinator; from v12 on it adds the partition itself. A
+//! verification guard, taken beforehand, ties the append to this verification, so a marker written
+//! in between makes the append fail (KAFKA-15626).
 
 use alloc::vec::Vec;
 
@@ -18,13 +19,14 @@ use crate::mark;
 use crate::partition::Verification;
 use crate::types::TopicPartition;
 
-/// From this version a Produce adds its partitions to the transaction.
+/// The first Produce version that implicitly adds its partitions to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
-/// From this version a client knows TRANSACTION_ABORTABLE.
+/// The first version whose clients support `TRANSACTION_ABORTABLE`.
 const KNOWS_ABORTABLE: i16 = 11;
 
-/// Takes a guard for every transactional batch outside an open transaction, and asks the
-/// coordinator about those partitions. `false` when there is nothing to ask.
+/// Takes a verification guard for each transactional batch whose partition has no open transaction
+/// for the producer, and sends those partitions to the coordinator. Returns `false` if there is
+/// nothing to verify.
 pub(super) fn begin(broker: &mut Broker, context: &Context, produce: &mut DelayedProduce) -> bool {
     let adds = context.version >= ADDS_PARTITIONS;
     let verifies = adds || broker.config.transaction_partition_verification_enable;
@@ -82,7 +84,7 @@ pub(super) fn begin(broker: &mut Broker, context: &Context, produce: &mut Delaye
     true
 }
 
-/// Takes the coordinator's word on each partition it was asked about.
+/// Applies the coordinator's result to each partition that was being verified.
 pub(super) fn take_results(
     context: &Context,
     produce: &mut DelayedProduce,
@@ -107,8 +109,8 @@ pub(super) fn take_results(
     }
 }
 
-/// What the client is told for the coordinator's answer; `None` to append
-/// (`docs/protocol.md` §7.3 and §7.4).
+/// Maps the coordinator's error code to the client's result, or returns `None` if the batch may be
+/// appended (`docs/protocol.md` §7.3 and §7.4).
 fn refusal(code: ErrorCode, version: i16) -> Option<PartResult> {
     let later = |code: ErrorCode| {
         PartResult::message(
@@ -137,7 +139,8 @@ fn not_added() -> PartResult {
     PartResult::message(ErrorCode::InvalidTxnState, "Partition was not added to the transaction")
 }
 
-/// Whether the last transaction of this id is still ending and the broker may ask again itself.
+/// Returns whether the previous transaction is still completing and the broker may retry the
+/// verification itself.
 pub(super) fn may_retry(
     broker: &Broker,
     context: &Context,
@@ -154,13 +157,13 @@ pub(super) fn may_retry(
     met_one && context.version >= ADDS_PARTITIONS && waited_ms < retry_bound_ms(&broker.config)
 }
 
-/// How long the broker itself retries a transaction that is still ending, in ms.
+/// Returns how long the broker retries on `CONCURRENT_TRANSACTIONS`, in ms.
 fn retry_bound_ms(config: &BrokerConfig) -> u64 {
     let bound = config.add_partitions_to_txn_retry_backoff_max_ms.min(config.request_timeout_ms);
     u64::try_from(bound).unwrap_or(0)
 }
 
-/// Lets the request wait for its next try, or for the transaction to move on.
+/// Schedules a retry for when the backoff elapses or the transaction changes state.
 pub(super) fn retry_later(broker: &mut Broker, context: &Context, produce: &mut DelayedProduce) {
     mark!(VerifyRetried);
     let backoff_ms = broker.config.add_partitions_to_txn_retry_backoff_ms;
@@ -171,7 +174,8 @@ pub(super) fn retry_later(broker: &mut Broker, context: &Context, produce: &mut 
     broker.clients.purgatory.insert_concurrent(transactional_id, context.id);
 }
 
-/// Lets go of a wait for the next try, and of the guards of the last; `false` when there was none.
+/// Cancels the pending retry and drops the guards of the previous attempt. Returns `false` if no
+/// retry was pending.
 pub(super) fn end_retry(broker: &mut Broker, id: RequestId, produce: &mut DelayedProduce) -> bool {
     let Some(at) = produce.retry_at.take() else { return false };
     for part in &mut produce.parts {

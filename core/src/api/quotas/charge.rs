@@ -1,4 +1,5 @@
-//! Charges clients for what they write and read, and mutes who is over a quota.
+//! Enforces the produce and fetch byte-rate quotas, and mutes the connections of clients that
+//! exceed a quota.
 
 use crate::api::clients::Broker;
 use crate::api::context::Context;
@@ -6,16 +7,18 @@ use crate::mark;
 use crate::quota::{Payer, QuotaKey, Window};
 
 impl Broker {
-    /// Charges a client for records that it wrote; how many ms it has to wait.
+    /// Charges produced bytes to the client's quota. Returns the throttle time in ms.
     pub(in crate::api) fn charge_written(&mut self, context: &Context, bytes: usize) -> i32 {
         let key = QuotaKey::ProducerByteRate;
         let limit = self.limit_of(context, key);
         limit.map_or(0, |limit| self.charge(context, key, limit, bytes))
     }
 
-    /// Charges a client for records that it is to read; how many ms it has to wait, and whether it has
-    /// to do so before it gets them. They are not charged then. Who has read nothing for long gets them
-    /// at once: otherwise an answer above the limit would never come.
+    /// Charges fetched bytes to the client's quota. Returns the throttle time in ms and whether the
+    /// records must be withheld, in which case they are not charged.
+    ///
+    /// A client with no usage in the current windows always gets its records. Otherwise a response
+    /// larger than the quota could never be sent.
     pub(in crate::api) fn charge_read(&mut self, context: &Context, bytes: usize) -> (i32, bool) {
         let key = QuotaKey::ConsumerByteRate;
         let Some((payer, limit)) = self.limit_of(context, key) else { return (0, false) };
@@ -28,7 +31,8 @@ impl Broker {
         (wait_ms, wait_ms > 0 && !is_first)
     }
 
-    /// How much a client may read at once: as much as its limit allows in all windows but the last.
+    /// Returns the maximum size of one fetch: the bytes that the quota allows over all windows but
+    /// one.
     pub(in crate::api) fn most_to_read(&self, context: &Context) -> i32 {
         let limit = self.limit_of(context, QuotaKey::ConsumerByteRate);
         let windows = f64::from(self.config.quota_window_num - 1);
@@ -68,7 +72,7 @@ impl Broker {
         self.mute(context, wait_ms)
     }
 
-    /// Takes nothing more from a connection for so long; gives that back as answers tell it.
+    /// Mutes a connection for the given time. Returns that time as a `throttle_time_ms` value.
     pub(super) fn mute(&mut self, context: &Context, wait_ms: u64) -> i32 {
         if wait_ms > 0 {
             mark!(ClientMuted);

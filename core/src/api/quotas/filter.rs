@@ -1,4 +1,4 @@
-//! Which quotas a DescribeClientQuotas asks for.
+//! The entity filter of a DescribeClientQuotas request.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -11,20 +11,20 @@ use super::{Refused, invalid};
 use crate::error::ErrorCode;
 use crate::quota::{Entity, Name};
 
-/// What one part of an entity has to be.
+/// The match condition for one component of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Wanted {
-    /// This, by name or the default.
+    /// Matches the given name or the default entity.
     One(Name),
-    /// Anything, as long as it is there.
+    /// Matches any value, provided that the component is present.
     Some,
 }
 
-/// What entities have to be like.
+/// A filter over quota entities.
 #[derive(Clone, Debug)]
 pub(super) struct Filter {
     parts: Vec<(String, Wanted)>,
-    /// Nothing beside that.
+    /// Whether entities with additional components are excluded.
     is_strict: bool,
 }
 

@@ -1,5 +1,5 @@
-//! DescribeClientQuotas and AlterClientQuotas, checked as `ClientQuotasImage` and
-//! `ClientQuotaControlManager` do; and what clients are charged for.
+//! DescribeClientQuotas and AlterClientQuotas, validated as in Kafka's `ClientQuotasImage` and
+//! `ClientQuotaControlManager`. The submodules enforce the quotas.
 
 mod charge;
 mod filter;
@@ -30,7 +30,7 @@ use crate::error::ErrorCode;
 use crate::quota::{Entity, Limit, Name, QuotaKey, QuotaRecord};
 use crate::wire::{Request, Response};
 
-/// Code and reason of what is refused.
+/// An error code and its message.
 type Refused = (ErrorCode, String);
 
 fn invalid(reason: impl Into<String>) -> Refused {
@@ -141,7 +141,7 @@ fn entity(entry: &EntryData) -> Result<Entity, Refused> {
                       or ClientId";
         return Err(invalid(reason));
     }
-    // Names are not looked up here: an address that stands for a host would change behind our back.
+    // Host names are not resolved, because the address behind a name could change unnoticed.
     if let Some(Name::Is(address)) = &entity.address
         && address.parse::<IpAddr>().is_err()
     {

@@ -1,5 +1,6 @@
-//! How many partitions a client may create and delete (KIP-599). One that does too much is refused for
-//! what is too much, or, in versions of the requests that do not know that error, only slowed down.
+//! The controller mutation quota, which limits the rate of partition creations and deletions
+//! (KIP-599). Topics that exceed it fail with `THROTTLING_QUOTA_EXCEEDED`. For request versions
+//! that predate that error, the client is only throttled.
 
 use alloc::vec::Vec;
 
@@ -15,8 +16,8 @@ use crate::quota::{QuotaKey, Window};
 use crate::types::TopicId;
 use crate::wire::{self, Request};
 
-/// Charges a client for what it changes, and lets through what it may; `None` when that is nothing, and
-/// the request is answered.
+/// Charges the request's mutations to the client's quota and returns the part that may proceed.
+/// Returns `None` if the whole request was rejected and the response has been sent.
 pub(in crate::api) fn admit(
     broker: &mut Broker,
     context: &mut Context,
@@ -77,13 +78,14 @@ fn take(
     broker.clients.meters.take(payer, tokens, (limit, is_strict), window, now_ms)
 }
 
-/// What is refused anyway costs nothing.
+/// Returns the partition count to charge. A count that validation will reject costs nothing.
 fn possible(partitions: i32) -> i32 {
     let max = i32::try_from(PARTITIONS_PER_REQUEST_MAX).unwrap_or(i32::MAX);
     if (0..=max).contains(&partitions) { partitions } else { 0 }
 }
 
-/// How many partitions each topic of a request is about, and whether its version knows the error.
+/// Returns the number of partitions that each topic of a request mutates, and whether the request
+/// version supports `THROTTLING_QUOTA_EXCEEDED`.
 fn costs(broker: &Broker, version: i16, request: &Request) -> (Vec<i32>, bool) {
     let known = |name: &str| broker.meta.topic(name).map_or(0, |topic| topic.partitions);
     match request {
@@ -117,7 +119,7 @@ fn costs(broker: &Broker, version: i16, request: &Request) -> (Vec<i32>, bool) {
             };
             (request.topics.iter().map(cost).collect(), version >= 3)
         }
-        // Whoever asks for a topic that is not there may create it.
+        // A Metadata request may auto-create the unknown topics that it names.
         Request::Metadata(request)
             if broker.config.auto_create_topics_enable
                 && (version < 4 || request.allow_auto_topic_creation) =>
@@ -132,7 +134,7 @@ fn costs(broker: &Broker, version: i16, request: &Request) -> (Vec<i32>, bool) {
     }
 }
 
-/// Takes the refused topics out of a request; they are a request of their own.
+/// Removes the rejected topics from a request and returns them as a separate request.
 fn take_out(request: &mut Request, refused: &[bool]) -> Option<Request> {
     let mut at = 0;
     let mut next = || {

@@ -1,12 +1,12 @@
-//! What clients may do, asked before a request is served and once more when it is answered.
+//! Request authorization, checked before a request is handled and again when its response is sent.
 //!
-//! [`admit`] refuses a request as a whole, or takes out what its client has no right to; that part is
-//! answered beside the rest. [`review()`] adds it to the answer, and takes out what the client may not
-//! see. The files of the APIs know nothing of this, but for Fetch, whose partitions live in sessions,
-//! and Metadata, which may create topics.
+//! [`admit`] rejects a whole request, or removes the unauthorized entries and keeps an error
+//! response for them. [`review()`] merges that into the final response and removes the resources
+//! that the client may not see. Most handlers are unaware of authorization. The main exceptions are
+//! Fetch, whose partitions are held in sessions, and Metadata, which may create topics.
 //!
-//! Which right an API wants, and how each level of its answer says that it is missing, is as in
-//! `KafkaApis` and `ControllerApis`. Without an authorizer nothing here does anything.
+//! The operation that each API requires, and the error reported at each level of its response,
+//! follow `KafkaApis` and `ControllerApis`. Without an authorizer every request is allowed.
 
 mod operations;
 mod parts;
@@ -25,7 +25,7 @@ use crate::wire::Request;
 
 pub(super) use self::review::{review, tell_wait};
 
-/// What one client may do.
+/// The permissions of one client.
 #[derive(Debug)]
 pub(super) struct Rights<'a> {
     authorizer: &'a Authorizer,
@@ -34,17 +34,18 @@ pub(super) struct Rights<'a> {
 }
 
 impl Rights<'_> {
-    /// Whether it may do something with a resource.
+    /// Returns whether the client may perform `operation` on the resource.
     pub(super) fn may(&self, operation: Operation, on: Resource<'_>) -> bool {
         self.authorizer.may(self.acls, self.who, operation, on)
     }
 
-    /// Whether it may do something with any resource of a type, whichever it is.
+    /// Returns whether the client may perform `operation` on at least one resource of the given
+    /// type.
     fn may_any(&self, operation: Operation, kind: ResourceType) -> bool {
         self.authorizer.may_any(self.acls, self.who, operation, kind)
     }
 
-    /// Whether a Metadata of it may create a topic.
+    /// Returns whether the client may create the topic.
     pub(super) fn may_create_topic(&self, name: &str) -> bool {
         self.may(Operation::Create, Resource::CLUSTER)
             || self.may(Operation::Create, Resource::topic(name))
@@ -52,12 +53,12 @@ impl Rights<'_> {
 }
 
 impl Broker {
-    /// Whether a client may do what members do.
+    /// Returns whether the connection may send inter-broker requests (CLUSTER_ACTION).
     pub(crate) fn may_be_member(&self, conn: ConnId) -> bool {
         self.rights(conn).is_none_or(|it| it.may(Operation::ClusterAction, Resource::CLUSTER))
     }
 
-    /// What the client of a connection may do; `None` if that is everything.
+    /// Returns the permissions of a connection's client, or `None` if every operation is allowed.
     pub(super) fn rights(&self, conn: ConnId) -> Option<Rights<'_>> {
         let authorizer = self.clients.authorizer.as_ref()?;
         let who = self.clients.who(conn);
@@ -66,7 +67,8 @@ impl Broker {
     }
 }
 
-/// Lets a request through as far as its client has the rights; `None` when it is answered already.
+/// Authorizes a request and returns the part that may proceed. Returns `None` if the whole request
+/// was rejected.
 pub(super) fn admit(
     broker: &mut Broker,
     context: &mut Context,
@@ -91,7 +93,7 @@ pub(super) fn admit(
         match refused {
             Some(response) => broker.respond(id, response),
             None => {
-                let reason = "a Produce with acks=0 to what its client may not write";
+                let reason = "Produce with acks=0 failed topic authorization";
                 broker.output(Output::Disconnect { id, reason });
             }
         }
@@ -101,7 +103,7 @@ pub(super) fn admit(
         let mut watched = Watched::new(context.conn, version);
         (watched.refused, watched.refused_silently) = (refused, is_silent);
         watched.asks = asks.unwrap_or_default();
-        // It was looked at before, and has waited.
+        // The request was authorized before and has been waiting since.
         if let Some(before) = broker.clients.watched.remove(&id) {
             watched.join(before);
         }

@@ -1,11 +1,12 @@
-//! What a client may do with what it is told of, as the masks of `AclOperation` codes in answers.
+//! Restricts the authorized-operations masks in responses to the client's permissions.
 
 use super::Rights;
 use crate::access::{Operation, Resource};
 use crate::api::authorized_operations::NOT_ASKED;
 
 impl Rights<'_> {
-    /// Takes out of a mask what the client may not do; one that nobody asked for stays.
+    /// Clears the bits of the operations that the client may not perform. A mask that was not
+    /// requested is left unchanged.
     pub(super) fn limit(&self, mask: &mut i32, on: Resource<'_>) {
         if *mask == NOT_ASKED {
             return;
@@ -18,7 +19,8 @@ impl Rights<'_> {
         }
     }
 
-    /// As [`Self::limit`], of the cluster: who may not describe it is told of nothing.
+    /// Like [`Self::limit`], for the cluster resource. A client without DESCRIBE on the cluster
+    /// gets an empty mask.
     pub(super) fn limit_cluster(&self, mask: &mut i32) {
         if *mask != NOT_ASKED && !self.may(Operation::Describe, Resource::CLUSTER) {
             *mask = 0;

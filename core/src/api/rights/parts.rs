@@ -1,5 +1,5 @@
-//! Requests of which a client has the right to a part: what it has none to is taken out and answered
-//! apart.
+//! Per-resource authorization. The unauthorized entries of a request are removed and get a separate
+//! error response.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -18,14 +18,14 @@ use crate::meta::Meta;
 use crate::types::{TopicId, TopicName};
 use crate::wire::{self, Request, Response};
 
-/// A request, taken apart.
+/// A request, split into its authorized and unauthorized entries.
 #[derive(Debug)]
 pub(super) struct Split {
-    /// What may be served; `None` when nothing is left of it.
+    /// The authorized part, or `None` if no entry is left.
     pub(super) rest: Option<Request>,
-    /// The answer to what may not.
+    /// The error response for the unauthorized entries.
     pub(super) refused: Option<Response>,
-    /// Something was taken out, and requests of the kind have no answer.
+    /// Whether entries were removed from a request that has no response (Produce with `acks=0`).
     pub(super) is_silent: bool,
 }
 
@@ -35,7 +35,7 @@ impl Split {
     }
 }
 
-/// Takes a request apart.
+/// Splits a request and accumulates the error response.
 struct Splitter<'a> {
     rights: &'a Rights<'a>,
     meta: &'a Meta,
@@ -44,14 +44,14 @@ struct Splitter<'a> {
     is_silent: bool,
 }
 
-/// The items that are refused, taken out of the others.
+/// Removes and returns the items that match the predicate.
 fn take_out<T>(items: &mut Vec<T>, is_refused: impl Fn(&T) -> bool) -> Vec<T> {
     items.extract_if(.., |item| is_refused(item)).collect()
 }
 
-/// A match with a row for each API whose items are refused one by one: where its items are, the code
-/// of those that are refused, and which these are. They are answered as a request of theirs alone that
-/// fails.
+/// Expands to a `match` with one arm for each API whose entries are authorized individually. A row
+/// gives the field that holds the entries, the error code, and the predicate for unauthorized
+/// entries. Those entries get the error response of a request that contains only them.
 macro_rules! split_items {
     ($to:ident, $request:ident, $($api:ident.$items:ident $code:ident $is_refused:expr;)*) => {
         match $request {
@@ -70,7 +70,7 @@ macro_rules! split_items {
     };
 }
 
-/// Splits a request by what its client may do with each item of it.
+/// Splits a request according to the client's permissions on each entry.
 pub(super) fn split(rights: &Rights<'_>, meta: &Meta, request: Request, version: i16) -> Split {
     let mut to = Splitter { rights, meta, version, refused: None, is_silent: false };
     let group =
@@ -111,7 +111,7 @@ impl Splitter<'_> {
         Split { rest, refused: self.refused, is_silent: self.is_silent }
     }
 
-    /// Answers a part of the request, beside what was refused before.
+    /// Adds the error response for `part` to the errors collected so far.
     fn refuse(&mut self, part: &Request, code: ErrorCode) {
         let Some(response) = wire::error_response(part, self.version, code) else {
             self.is_silent = true;
@@ -127,7 +127,7 @@ impl Splitter<'_> {
         self.rights.may(operation, Resource::topic(name.as_str()))
     }
 
-    /// Of a topic by name or id. One that does not exist by that id is no secret.
+    /// Authorizes a topic given by name or by id. An unknown id passes, since it reveals nothing.
     fn may_typed(&self, operation: Operation, name: &TopicName, id: TopicId) -> bool {
         if id.is_zero() {
             return self.rights.may(operation, Resource::topic(name.as_str()));
@@ -136,8 +136,8 @@ impl Splitter<'_> {
         topic.is_none_or(|topic| self.rights.may(operation, Resource::topic(topic.name.as_str())))
     }
 
-    /// Who may not even describe a topic is not told its name by its id, nor whether there is one of
-    /// that name.
+    /// Splits a DeleteTopics request. A client without DESCRIBE on a topic learns neither the name
+    /// behind its id nor whether a topic of that name exists.
     fn delete_topics(mut self, mut request: kafka::DeleteTopicsRequestData) -> Split {
         if self.rights.may(Delete, Resource::CLUSTER) {
             return Split::whole(Request::DeleteTopics(request));
@@ -172,7 +172,8 @@ impl Splitter<'_> {
         self.end((!is_empty).then_some(Request::DeleteTopics(request)))
     }
 
-    /// All partitions are added or none: where one is refused, the others are not attempted.
+    /// Splits an AddPartitionsToTxn request, which is all or nothing: if one topic is unauthorized,
+    /// the others are not attempted.
     fn add_partitions(mut self, mut request: kafka::AddPartitionsToTxnRequestData) -> Split {
         let topics = &mut request.v3_and_below_topics;
         let refused = take_out(topics, |topic| !self.may(Write, &topic.name));
@@ -192,7 +193,7 @@ impl Splitter<'_> {
         self.end(None)
     }
 
-    /// The requests that are split in ways of their own.
+    /// Splits the requests that need API-specific handling.
     fn others(mut self, request: Request) -> Split {
         match request {
             Request::DeleteTopics(request) => self.delete_topics(request),
@@ -262,8 +263,8 @@ impl Splitter<'_> {
     }
 }
 
-/// Whose right a `ConfigResource` is a matter of, and the code for who lacks it; `None` for a type that
-/// there is not.
+/// Returns the ACL resource for a `ConfigResource` and its authorization error code, or `None` for
+/// an unknown resource type.
 const fn resource_of(kind: i8, name: &str) -> Option<(Resource<'_>, ErrorCode)> {
     match kind {
         2 => Some((Resource::topic(name), ErrorCode::TopicAuthorizationFailed)),
@@ -273,16 +274,17 @@ const fn resource_of(kind: i8, name: &str) -> Option<(Resource<'_>, ErrorCode)> 
     }
 }
 
-/// The one answer whose failure has no place for its topics.
+/// Builds the OffsetDelete response for unauthorized topics. It is the only API whose generic error
+/// response has no per-topic entries.
 fn offsets_not_deleted(topics: Vec<kafka::OffsetDeleteRequestTopic>) -> Response {
-    use kafka::offset_delete_response as answer;
+    use kafka::offset_delete_response as response;
     let topics = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
-            answer::OffsetDeleteResponsePartition::default()
+            response::OffsetDeleteResponsePartition::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
         });
-        answer::OffsetDeleteResponseTopic::default()
+        response::OffsetDeleteResponseTopic::default()
             .with_name(topic.name)
             .with_partitions(partitions.collect())
     });

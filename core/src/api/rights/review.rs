@@ -1,4 +1,4 @@
-//! What a client may not see is taken out of its answer.
+//! Removes from a response the resources that the client is not authorized to see.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -24,12 +24,13 @@ use crate::meta::Meta;
 use crate::types::TopicId;
 use crate::wire::{Request, Response};
 
-/// From this version a CreateTopics is told the settings of what it made.
+/// The first CreateTopics version whose response includes the topic configs.
 const TELLS_CONFIGS: i16 = 5;
-/// From this version a Metadata may ask for topics by id.
+/// The first Metadata version that can identify topics by id.
 const METADATA_BY_ID: i16 = 12;
 
-/// What has to be known of a request when its answer is reviewed; `None` when that is not reviewed.
+/// Returns the request properties needed to filter its response, or `None` if the response needs no
+/// filtering.
 pub(super) fn asks(request: &Request, version: i16) -> Option<Asks> {
     let none = Asks::default;
     match request {
@@ -64,7 +65,8 @@ pub(super) fn asks(request: &Request, version: i16) -> Option<Asks> {
     }
 }
 
-/// Makes of an answer what its client may see, and adds what was refused before.
+/// Filters a response by the client's permissions, merges in the errors for rejected entries, and
+/// sets the throttle time.
 pub(in crate::api) fn review(broker: &mut Broker, id: RequestId, response: &mut Response) {
     let Some(mut watched) = broker.clients.watched.remove(&id) else { return };
     if let Some(rights) = broker.rights(watched.conn) {
@@ -81,7 +83,7 @@ pub(in crate::api) fn review(broker: &mut Broker, id: RequestId, response: &mut 
     tell_wait(response, watched.wait_ms);
 }
 
-/// Tells a client that changes too much how long it is to wait.
+/// Sets the throttle time that results from the controller mutation quota.
 pub(in crate::api) const fn tell_wait(response: &mut Response, wait_ms: i32) {
     match response {
         Response::CreateTopics(data) => data.throttle_time_ms = wait_ms,
@@ -141,7 +143,7 @@ fn hide(rights: &Rights<'_>, asks: &Asks, version: i16, response: &mut Response)
     }
 }
 
-/// Whether a topic is told at all.
+/// Filters one topic of a Metadata response. Returns whether the topic stays in the response.
 fn metadata_topic(
     rights: &Rights<'_>,
     asks: &Asks,
@@ -173,7 +175,8 @@ fn metadata_topic(
     !asks.all
 }
 
-/// Who its members read is a matter of the topics, too.
+/// Filters a described consumer group. The client also needs DESCRIBE on every topic assigned to
+/// its members.
 fn consumer_group(
     rights: &Rights<'_>,
     group: &mut kafka::consumer_group_describe_response::DescribedGroup,
@@ -224,7 +227,7 @@ fn offsets(
     }
     let by_name = |topic: &mut OffsetFetchResponseTopic| may(topic.name.as_str());
     hide_partitions!(data.topics, by_name, asks.all);
-    // One that does not exist by that id is no secret.
+    // An unknown topic id passes, since it reveals nothing.
     let by_id = |topic: &mut OffsetFetchResponseTopics| {
         let id = TopicId::from(topic.topic_id);
         let known = || meta.topic_by_id(id).is_none_or(|topic| may(topic.name.as_str()));

@@ -1,4 +1,4 @@
-//! Requests that are refused as a whole for want of a right.
+//! Request-level authorization: checks that reject a whole request.
 
 use super::Rights;
 use crate::access::Operation::{
@@ -10,12 +10,12 @@ use crate::batch::Screened;
 use crate::error::ErrorCode;
 use crate::wire::{ProduceRequest, Request};
 
-/// The first version of AddPartitionsToTxn that brokers send each other.
+/// The first AddPartitionsToTxn version that only brokers send.
 const ADD_PARTITIONS_OF_BROKERS: i16 = 4;
-/// From this version a FindCoordinator asks for several keys.
+/// The first FindCoordinator version with several keys.
 pub(super) const SEVERAL_COORDINATORS: i16 = 4;
 
-/// The code that a request fails with whose client lacks the right to all of it.
+/// Returns the authorization error if the whole request must be rejected.
 pub(super) fn refusal(rights: &Rights<'_>, request: &Request, version: i16) -> Option<ErrorCode> {
     let group = |operation: Operation, group: &str| {
         let may = rights.may(operation, Resource::group(group));
@@ -63,7 +63,8 @@ pub(super) fn refusal(rights: &Rights<'_>, request: &Request, version: i16) -> O
             }
         },
         Request::Produce(request) if is_transactional(request) => {
-            // Without an id it is refused for that, with the same code.
+            // Without a transactional id, the Produce handler rejects the request with the same
+            // error code.
             request.transactional_id.as_ref().and_then(|id| transaction(id.as_str()))
         }
         Request::FindCoordinator(request) if version < SEVERAL_COORDINATORS => {
@@ -78,7 +79,7 @@ pub(super) fn refusal(rights: &Rights<'_>, request: &Request, version: i16) -> O
     }
 }
 
-/// The rights to the cluster of which a request needs one; none for one that needs no such right.
+/// Returns the cluster operations of which a request needs at least one. Empty if it needs none.
 const fn of_the_cluster(request: &Request) -> &'static [Operation] {
     match request {
         Request::AddPartitionsToTxn(_) => &[ClusterAction],
@@ -106,7 +107,8 @@ fn is_transactional(request: &ProduceRequest) -> bool {
     sets.map(|(_, set)| set).any(Screened::is_transactional)
 }
 
-/// Why a client is not told who coordinates a key; the types are `CoordinatorType`'s.
+/// Returns the authorization error, if any, for looking up a key's coordinator. The key types are
+/// Kafka's `CoordinatorType` codes.
 pub(super) fn coordinator(rights: &Rights<'_>, key_type: i8, key: &str) -> Option<ErrorCode> {
     let (operation, on, code) = match key_type {
         0 => (Describe, Resource::group(key), ErrorCode::GroupAuthorizationFailed),

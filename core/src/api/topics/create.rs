@@ -1,4 +1,4 @@
-//! CreateTopics: planned, appended to the metadata log, answered when the topics exist.
+//! CreateTopics: plans the topics, appends them to the metadata log, and responds once they exist.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -22,12 +22,12 @@ use crate::meta::{MetaError, TopicPlan, TopicSpec};
 use crate::types::{TopicId, TopicName};
 use crate::wire::{Request, Response};
 
-/// From this version the answer tells the topic's settings (KIP-525).
+/// The first version whose response includes the topic configs (KIP-525).
 const TELLS_CONFIGS: i16 = 5;
 
 pub(crate) fn create(broker: &mut Broker, context: Context, request: CreateTopicsRequestData) {
-    // "It exists" is an answer only once that is durable: whoever meets a creation that is still
-    // being written waits for its end.
+    // `TOPIC_ALREADY_EXISTS` may be returned only once the topic is durable, so wait for any
+    // creation of the same name that is in flight.
     let under_way: Vec<TopicName> = request
         .topics
         .iter()
@@ -46,11 +46,11 @@ pub(crate) fn create(broker: &mut Broker, context: Context, request: CreateTopic
     for plan in plans.iter().flatten() {
         if !plan.records.is_empty() {
             names.push(plan.name.clone());
-            // A refusal has taken the plan back, which the answer sees.
+            // A rejected append rolls the plan back, and the response then reports the failure.
             let _ = broker.append_creation(plan);
         }
     }
-    // One that is named twice is refused once.
+    // A duplicate topic gets a single error entry.
     let mut told = BTreeSet::new();
     let topics = request.topics.into_iter().map(|topic| topic.name).zip(plans);
     let topics: Vec<_> =
@@ -86,7 +86,7 @@ fn spec(topic: &CreatableTopic) -> TopicSpec {
     }
 }
 
-/// Every topic is decided.
+/// Sends the response once every creation has been persisted or has failed.
 pub(crate) fn created(
     broker: &mut Broker,
     context: &Context,
@@ -99,7 +99,7 @@ pub(crate) fn created(
             Ok(plan) if plan.records.is_empty() || exists(broker, &plan.name, plan.id) => {
                 made(broker, name, plan, context.version)
             }
-            // Another member was first.
+            // Another broker created the topic first.
             Ok(plan) if broker.is_member() && broker.meta.topic(plan.name.as_str()).is_some() => {
                 let error = &MetaError::TopicExists;
                 refused(name, error.into(), alloc::format!("{error}"))

@@ -1,4 +1,4 @@
-//! DeleteTopics, by name and by id: answered when the removal is persisted.
+//! DeleteTopics, by name or by id. The response is sent once the deletions are persisted.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -19,10 +19,10 @@ use crate::error::ErrorCode;
 use crate::types::TopicId;
 use crate::wire::Response;
 
-/// From this version a topic may be named by its id, and each answer says why in words.
+/// The first version with error messages, and the first that can identify topics by id.
 const TELLS_WHY: i16 = 5;
 const BY_ID: i16 = 6;
-/// From this version a client knows TOPIC_DELETION_DISABLED.
+/// The first version whose clients support `TOPIC_DELETION_DISABLED`.
 const KNOWS_DISABLED: i16 = 3;
 
 pub(crate) fn delete(broker: &mut Broker, context: Context, request: DeleteTopicsRequestData) {
@@ -59,14 +59,14 @@ pub(crate) fn delete(broker: &mut Broker, context: Context, request: DeleteTopic
     purgatory.insert(context, Delayed::DeleteTopics(topics));
 }
 
-/// A topic by name, by id, or (which is refused) by both or neither.
+/// A requested topic's name and id. An entry with both or neither is rejected.
 type Asked = (Option<KafkaString>, TopicId);
 
-/// What becomes of a part of the request.
+/// The action for one entry of the request.
 enum Verdict {
     Delete,
     Refuse(&'static str),
-    /// Another part tells it.
+    /// Another entry reports the result for this topic.
     Skip,
 }
 
@@ -74,8 +74,8 @@ fn key((name, id): &Asked) -> (Option<&str>, TopicId) {
     (name.as_ref().map(KafkaString::as_str), *id)
 }
 
-/// Which topics may be meant. One that is named twice, in whatever way, is not deleted, and is told
-/// once (`ControllerApis.deleteTopics`).
+/// Validates the entries of a request. A topic that is listed twice, by name or by id, is not
+/// deleted and gets a single error entry (`ControllerApis.deleteTopics`).
 fn judge(broker: &Broker, asked: &[Asked]) -> Vec<Verdict> {
     let twice = repeated(asked.iter().map(key));
     let ids: BTreeSet<TopicId> =
@@ -114,8 +114,8 @@ fn judge(broker: &Broker, asked: &[Asked]) -> Vec<Verdict> {
     verdicts
 }
 
-/// "There is no such topic" is an answer only once that is durable: a deletion that is still being
-/// written is waited for.
+/// Returns the topic's id if its deletion is in flight. The request must wait for it, because a
+/// topic may be reported as unknown only once its deletion is durable.
 fn being_deleted(broker: &Broker, name: Option<&KafkaString>, id: TopicId) -> Option<TopicId> {
     let topic = match name {
         Some(name) => broker.meta.topic(name.as_str()),
@@ -155,7 +155,7 @@ fn plan(broker: &mut Broker, name: Option<KafkaString>, id: TopicId, version: i1
     DeletedTopic { name, id, code, why: None }
 }
 
-/// Every removal is decided.
+/// Sends the response once every deletion has been persisted or has failed.
 pub(crate) fn deleted(broker: &mut Broker, context: &Context, topics: &[DeletedTopic]) {
     let responses = topics
         .iter()

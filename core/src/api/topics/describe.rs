@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (KIP-966): topics by name, in pages.
+//! DescribeTopicPartitions (KIP-966): describes topics by name, with pagination.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -38,7 +38,8 @@ pub(crate) fn describe_partitions(
         return;
     }
     let names: BTreeSet<&str> = if request.topics.is_empty() {
-        // What the client may not know is no step of its way through the pages.
+        // Skip unauthorized topics before paginating, so that they affect neither the page nor the
+        // cursor.
         let rights = broker.rights(context.conn);
         let may_know = |name: &&str| {
             rights
@@ -66,7 +67,7 @@ pub(crate) fn describe_partitions(
             break;
         }
         let Some(topic) = broker.meta.topic(name) else {
-            // Without names only what exists was meant.
+            // A request for all topics lists only those that exist.
             if !request.topics.is_empty() {
                 topics.push(unknown(name));
             }

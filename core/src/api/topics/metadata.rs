@@ -1,5 +1,5 @@
-//! Metadata: who leads what. A topic that is unknown and may be created is created first; the
-//! answer waits for it.
+//! Metadata: the brokers, topics and partition leaders. Unknown topics are auto-created if allowed,
+//! and the response waits for their creation.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -24,7 +24,7 @@ use crate::types::{
 };
 use crate::wire::{Request, Response};
 
-/// From this version a request says whether unknown topics are to be created.
+/// The first version with the `allow_auto_topic_creation` field.
 const ASKS_FOR_CREATION: i16 = 4;
 
 pub(crate) fn metadata(broker: &mut Broker, context: Context, request: MetadataRequestData) {
@@ -41,7 +41,8 @@ pub(crate) fn metadata(broker: &mut Broker, context: Context, request: MetadataR
     answer(broker, &context, &request);
 }
 
-/// Plans the unknown topics of a request; the names whose creation is under way.
+/// Starts creating the unknown topics of a request. Returns the names of those whose creation is in
+/// flight.
 fn create_unknown(
     broker: &mut Broker,
     conn: ConnId,
@@ -74,13 +75,13 @@ fn create_one(broker: &mut Broker, name: &str) -> Result<(), MetaError> {
         return broker.create_internal_topic(name);
     }
     let plan = broker.meta.plan_create(&TopicSpec::named(name), false)?;
-    // A refusal has taken the plan back; the answer will say that there is no such topic.
+    // A rejected append rolls the plan back, and the response then reports the topic as unknown.
     let _ = broker.append_creation(&plan);
     Ok(())
 }
 
-/// Whether topics are named by id: then what names there are do not count. Clients send an empty
-/// name beside the id (`KafkaApis.handleTopicMetadataRequest`).
+/// Returns whether the request identifies topics by id, in which case names are ignored. Clients
+/// send an empty name along with the id (`KafkaApis.handleTopicMetadataRequest`).
 fn asks_by_id(request: &MetadataRequestData) -> bool {
     request.topics.iter().flatten().any(|topic| !TopicId::from(topic.topic_id).is_zero())
 }
@@ -114,7 +115,7 @@ pub(super) fn answer(broker: &mut Broker, context: &Context, request: &MetadataR
             .collect()
     };
     if request.include_topic_authorized_operations {
-        // Not of an id that there is no topic of.
+        // Skip unknown topic ids, which have no name.
         for topic in topics.iter_mut().filter(|topic| topic.name.is_some()) {
             topic.topic_authorized_operations = authorized_operations::OF_TOPICS;
         }

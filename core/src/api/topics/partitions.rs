@@ -1,4 +1,5 @@
-//! CreatePartitions: planned on what is persisted, answered when the partitions exist.
+//! CreatePartitions: plans the change against the persisted metadata, and responds once the
+//! partitions exist.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -66,7 +67,7 @@ pub(crate) fn create_partitions(
     changes::append(broker, context, records, change);
 }
 
-/// How many partitions the request would create.
+/// Returns the number of partitions that the request would create.
 fn added(broker: &Broker, request: &CreatePartitionsRequestData, twice: &BTreeSet<&str>) -> usize {
     let topics = request.topics.iter().filter(|topic| !twice.contains(topic.name.as_str()));
     let added = topics.filter_map(|topic| {

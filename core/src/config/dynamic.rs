@@ -1,8 +1,9 @@
-//! Settings of the broker that AlterConfigs changes while it runs, by the rules of Kafka's
-//! `DynamicBrokerConfig`: which ones, and which of them for one listener or one broker only.
+//! Dynamic broker configs: which properties AlterConfigs can change at runtime, and which of them
+//! only per listener or per broker. Follows Kafka's `DynamicBrokerConfig`.
 //!
-//! What Apache Kafka can change in this way changes here, too, with effect at once; or without any
-//! if the setting has none in a file either. Where to listen is the exception: that takes a restart.
+//! A property that is dynamic in Apache Kafka is dynamic here too. A change takes effect
+//! immediately, unless the property has no effect in Verdict at all. The exception is the listener
+//! addresses, which require a restart.
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -13,7 +14,7 @@ use super::{BrokerConfig, OTHERS, Other};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 
-/// Those that take effect at once, sorted.
+/// Dynamic properties that take effect immediately, sorted by name.
 pub const DYNAMIC: &[&str] = &[
     "compression.type",
     "group.consumer.assignment.interval.ms",
@@ -41,7 +42,8 @@ pub const DYNAMIC: &[&str] = &[
     "transaction.partition.verification.enable",
 ];
 
-/// Those that have no effect here, in a file neither, sorted: taken and told.
+/// Dynamic properties that have no effect in Verdict, sorted by name. They are accepted and
+/// reported by DescribeConfigs.
 const WITHOUT_EFFECT: &[&str] = &[
     "background.threads",
     "compression.gzip.level",
@@ -98,21 +100,24 @@ const WITHOUT_EFFECT: &[&str] = &[
     "unclean.leader.election.enable",
 ];
 
-/// Those of TLS that take a restart. The others change for one listener of one broker.
+/// TLS properties that require a restart. The other TLS properties are dynamic per listener and
+/// broker.
 const OF_TLS_AND_FIXED: &[&str] =
     &["ssl.allow.dn.changes", "ssl.allow.san.changes", "ssl.principal.mapping.rules"];
 
-/// Others of one listener: of its own, or, behind a mechanism's name, of that.
+/// Dynamic per-listener properties other than TLS. Those in the next list are also prefixed with a
+/// SASL mechanism.
 const OF_A_LISTENER: &[&str] =
     &["max.connection.creation.rate", "max.connections", "sasl.enabled.mechanisms"];
 const OF_A_MECHANISM: &[&str] = &["connections.max.reauth.ms", "sasl.jaas.config"];
 
-/// Those of Kafka's dynamic ones that have no effect here: taken, told, and that is all.
+/// Returns Kafka's dynamic properties that have no effect in Verdict. They are only stored and
+/// reported.
 pub fn dynamic_without_effect() -> impl Iterator<Item = &'static str> {
     WITHOUT_EFFECT.iter().copied()
 }
 
-/// Whether a property can be changed while the broker runs, under this very name.
+/// Returns whether a property can be changed at runtime under exactly this name.
 #[must_use]
 pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.binary_search(&name).is_ok()
@@ -124,7 +129,7 @@ pub fn is_dynamic(name: &str) -> bool {
         })
 }
 
-/// The part of a name behind `listener.name.NAME.`, if it begins so.
+/// Strips the `listener.name.NAME.` prefix. Returns `None` if the name does not have one.
 #[must_use]
 pub(crate) fn of_listener(name: &str) -> Option<&str> {
     Some(name.strip_prefix("listener.name.")?.split_once('.')?.1)
@@ -136,7 +141,7 @@ fn is_of_tls(name: &str) -> bool {
         && OTHERS.iter().any(|other| other.name == name)
 }
 
-/// The setting without effect in the core that this is, of a listener, of a mechanism, or in general.
+/// Looks up a property in [`OTHERS`], ignoring any listener and SASL mechanism prefix.
 pub(crate) fn other_of(name: &str) -> Option<&'static Other> {
     let general = of_listener(name).unwrap_or(name);
     OTHERS.iter().find(|other| is_at_the_end(general, other.name))
@@ -146,12 +151,12 @@ fn is_at_the_end(name: &str, last: &str) -> bool {
     name.strip_suffix(last).is_some_and(|before| before.is_empty() || before.ends_with('.'))
 }
 
-/// Says what is wrong with a value of one of [`OTHERS`], of a listener or in general.
+/// Validates the value of a property in [`OTHERS`] or of a property with a listener prefix.
 pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
     let general = of_listener(name).unwrap_or(name);
     let other = other_of(name);
     if other.is_none() && general != name {
-        // One that a listener has of its own and all have together.
+        // A property that exists both per listener and broker-wide.
         return BrokerConfig::default().set(general, value).map_err(|error| error.to_string());
     }
     let is_unknown = general == CLIENT_AUTH
@@ -163,7 +168,8 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// Says why these names cannot be changed for one broker, or for all of them, in Kafka's words.
+/// Checks that the properties can be changed dynamically for one broker, or as a cluster-wide
+/// default. Errors use Kafka's messages.
 pub(crate) fn check_names(
     values: &BTreeMap<Arc<str>, Arc<str>>,
     is_for_all: bool,
@@ -199,7 +205,7 @@ mod tests {
     use crate::config::{BrokerConfig, has_no_effect};
 
     #[test]
-    fn names_are_sorted_and_those_without_effect_have_none_in_a_file_either() {
+    fn dynamic_lists_are_sorted_and_match_the_static_tables() {
         for names in [DYNAMIC, WITHOUT_EFFECT] {
             assert!(names.is_sorted(), "{names:?}");
         }
@@ -212,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listeners_value_is_checked_as_the_general_one() {
+    fn listener_value_is_validated_like_the_unprefixed_property() {
         for (name, value, is_one) in [
             ("listener.name.inside.max.connections", "5", true),
             ("listener.name.inside.max.connections", "x", false),
@@ -227,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_change_is_refused_with_its_names() {
+    fn non_dynamic_properties_are_rejected_by_name() {
         let refused = |names: &[&str], is_for_all| {
             let values = names.iter().map(|name| (Arc::from(*name), Arc::from("1"))).collect();
             check_names(&values, is_for_all).err().unwrap_or_default()

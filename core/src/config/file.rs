@@ -1,4 +1,4 @@
-//! The lines of a Java properties file, read as `java.util.Properties.load` reads them.
+//! Parses Java properties files the same way as `java.util.Properties.load`.
 
 mod escapes;
 
@@ -8,23 +8,25 @@ use alloc::vec::Vec;
 use self::escapes::unescape;
 use super::{ConfigError, FileError};
 
-/// One setting of a properties file.
+/// One key-value pair of a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The line it begins on, counted from 1.
+    /// The line on which the entry starts, counting from 1.
     pub line: usize,
-    /// Its name.
+    /// The property name.
     pub name: String,
-    /// Its value, "" when there is none.
+    /// The value, or "" if there is none.
     pub value: String,
 }
 
-/// What Java takes for white space here; anything else is part of a name or a value.
+/// The characters that Java treats as whitespace. Any other character is part of a name or value.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
-/// The text of a properties file. Java reads each byte as the character of that number (Latin-1),
-/// whatever the file was written in, so a folder's name means here what it means there. A mark that
-/// an editor put in front is dropped; with the mark of UTF-16 the text is read as that.
+/// Decodes the bytes of a properties file.
+///
+/// Like Java, this reads the file as Latin-1 regardless of its actual encoding, so that a directory
+/// name refers to the same path as in Kafka. A byte order mark is dropped. If it is a UTF-16 mark,
+/// the file is read as UTF-16.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> String {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
@@ -38,9 +40,11 @@ pub fn decode(bytes: &[u8]) -> String {
     }
 }
 
-/// The settings of a text, in order, and in its place each that cannot be read. `#` and `!` begin
-/// comments; name and value are parted by `=`, `:` or white space; a line that ends in an odd number
-/// of backslashes goes on in the next one; `\:`, `\t`, `\u0035` and their like are escapes.
+/// Parses a properties file and returns one result per entry, in file order.
+///
+/// `#` and `!` start comments. Name and value are separated by `=`, `:` or whitespace. A line that
+/// ends in an odd number of backslashes continues on the next line. Escapes such as `\:`, `\t` and
+/// `\u0035` are resolved.
 #[must_use]
 pub fn load(text: &str) -> Vec<Result<Entry, FileError>> {
     let mut entries = Vec::new();
@@ -71,13 +75,13 @@ pub fn load(text: &str) -> Vec<Result<Entry, FileError>> {
     entries
 }
 
-/// The settings that [`load`] can read.
+/// Returns the entries that [`load`] can parse, skipping invalid ones.
 #[must_use]
 pub fn entries(text: &str) -> Vec<Entry> {
     load(text).into_iter().flatten().collect()
 }
 
-/// Lines as they end on any system: in CR LF, LF or CR.
+/// Splits text into lines that end in CR LF, LF or CR.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     core::iter::from_fn(move || {
@@ -96,7 +100,7 @@ fn goes_on(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// Name and value of a whole line, both with their escapes.
+/// Splits a logical line into name and value, without resolving escapes.
 fn parts(line: &str) -> (&str, &str) {
     let mut is_escaped = false;
     let end = line.find(|c: char| {
@@ -109,7 +113,8 @@ fn parts(line: &str) -> (&str, &str) {
     (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANKS))
 }
 
-/// Splits `name=value` of a command line, with the separators a properties file has and no escapes.
+/// Splits a `name=value` command-line argument. Accepts the same separators as a properties file,
+/// but no escapes.
 #[must_use]
 pub fn split(line: &str) -> (&str, &str) {
     let end = line.find(|c: char| c == '=' || c == ':' || c.is_whitespace());
@@ -125,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_form_of_a_setting_is_read() {
+    fn all_entry_syntaxes_are_parsed() {
         let table = [
             ("a=1", "a", "1"),
             ("a = 1 ", "a", "1"),
@@ -152,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_counted_through_comments_and_joins_however_they_end() {
+    fn line_numbers_account_for_comments_continuations_and_line_endings() {
         for end in ["\n", "\r\n", "\r"] {
             let text = "# broker\n\n! old\na=1\\\n2\nb=3\n".replace('\n', end);
             let lines: Vec<usize> = entries(&text).iter().map(|entry| entry.line).collect();
@@ -161,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_escape_that_is_none_is_told_with_its_line() {
+    fn invalid_escape_is_reported_with_its_line_number() {
         let found = load("a=1\nb=\\u00zz\nc=\\u12");
         let told: Vec<String> = found
             .into_iter()
@@ -172,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn each_byte_is_read_as_java_reads_it() {
+    fn bytes_are_decoded_as_latin1_unless_utf16_bom_is_present() {
         for (bytes, text) in [
             (&b"# f\xfcr\na=1"[..], "# f\u{fc}r\na=1"),
             (b"a=k\xc3\xa4se", "a=k\u{c3}\u{a4}se"),

@@ -1,9 +1,8 @@
-//! Properties that are found in real brokers' files and that Apache Kafka 4.4.0 itself does not
-//! read: it passes over them, and so does Verdict. That they are known tells them from typing
-//! errors.
+//! Properties that appear in real broker configuration files although Apache Kafka 4.4.0 does not
+//! read them. Kafka ignores them, and so does Verdict. Listing them distinguishes them from typos.
 
-/// Their names, sorted: those of older versions, of authorizers that come with Apache Kafka, of
-/// container images, and of clients, which have no effect in a broker's file.
+/// The names, sorted. They come from older Kafka versions, Kafka's bundled authorizers, container
+/// images and clients. None has any effect in a broker's file.
 const FOREIGN: &[&str] = &[
     "acks",
     "advertised.host.name",
@@ -83,7 +82,7 @@ const FOREIGN: &[&str] = &[
     "value.serializer",
 ];
 
-/// What the names of others begin with: ZooKeeper's, vendors', images', and plug-ins' own.
+/// Name prefixes used by ZooKeeper, vendors, container images and plugins.
 const FOREIGN_PREFIXES: &[&str] = &[
     "client.quota.callback.static.",
     "confluent.",
@@ -98,7 +97,7 @@ const FOREIGN_PREFIXES: &[&str] = &[
     "zookeeper.",
 ];
 
-/// Whether a property belongs to somebody else, and has no effect in Apache Kafka 4.4.0 either.
+/// Returns whether a property belongs to other software and is also ignored by Apache Kafka 4.4.0.
 #[must_use]
 pub fn is_foreign(name: &str) -> bool {
     FOREIGN.binary_search(&name).is_ok()
@@ -111,7 +110,7 @@ mod tests {
     use crate::config::{IGNORED, PROPERTIES};
 
     #[test]
-    fn what_is_foreign_is_sorted_and_not_kafkas() {
+    fn foreign_properties_are_sorted_and_not_kafka_properties() {
         assert!(FOREIGN.is_sorted() && FOREIGN_PREFIXES.is_sorted());
         let known = PROPERTIES.iter().map(|property| property.name);
         for name in known.chain(IGNORED.iter().copied()) {

@@ -1,4 +1,4 @@
-//! The settings of Apache Kafka's authorizer.
+//! Value types for the authorizer configuration.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -9,16 +9,16 @@ use crate::access::Principal;
 
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// The authorizers that there are.
+/// The supported values of `authorizer.class.name`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AuthorizerClass {
-    /// Apache Kafka's own, by entries in the cluster's metadata.
+    /// Apache Kafka's `StandardAuthorizer`, which uses the ACLs in the cluster metadata.
     Standard,
 }
 
 impl Value for AuthorizerClass {
     const KIND: &'static str =
-        "class; there is org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        "class (only org.apache.kafka.metadata.authorizer.StandardAuthorizer)";
 
     fn parse(text: &str) -> Option<Self> {
         (text == STANDARD).then_some(Self::Standard)
@@ -29,15 +29,15 @@ impl Value for AuthorizerClass {
     }
 }
 
-/// Clients by name, with semicolons between them.
+/// A semicolon-separated list of principals.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principals(BTreeSet<String>);
 
 impl Principals {
-    /// Nobody.
+    /// The empty list.
     pub const NONE: Self = Self(BTreeSet::new());
 
-    /// Each as it is written.
+    /// Returns the principals in `Type:name` form.
     #[must_use]
     pub const fn names(&self) -> &BTreeSet<String> {
         &self.0

@@ -1,8 +1,7 @@
-//! Properties that Apache Kafka 4.4.0 has and Verdict accepts without acting upon them, so that a
-//! broker's properties file can be used as it is. Each draws a warning, but for those that the server
-//! around the core obeys.
+//! Apache Kafka 4.4.0 properties that the core accepts but does not use, so that an existing broker
+//! properties file works unchanged. Each one causes a warning, unless the server uses it.
 
-/// Their names, sorted.
+/// The property names, sorted.
 pub const IGNORED: &[&str] = &[
     "advertised.listeners",
     "alter.config.policy.class.name",
@@ -291,11 +290,12 @@ pub const IGNORED: &[&str] = &[
     "verdict.bucket",
 ];
 
-/// Prefixes under which Kafka takes any name: one listener's settings, and plugins' own.
+/// Prefixes under which Kafka accepts any name: per-listener and plugin configuration.
 pub(super) const IGNORED_PREFIXES: &[&str] =
     &["listener.name.", "config.providers.", "rlmm.config.", "rsm.config."];
 
-/// Whether a property is one of Kafka's, or of others that come with it, that is not acted upon.
+/// Returns whether the core accepts a property without using it. This covers properties of Kafka
+/// and of related software.
 #[must_use]
 pub fn is_ignored(name: &str) -> bool {
     IGNORED.binary_search(&name).is_ok()

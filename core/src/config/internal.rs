@@ -1,8 +1,8 @@
-//! Settings that DescribeConfigs tells only where they were given: those that Apache Kafka keeps for
-//! its own developers (`ConfigDef.defineInternal`), those that its authorizer reads for itself, and
-//! limits for moving replicas.
+//! Properties that DescribeConfigs reports only when they are set explicitly: Kafka's internal
+//! properties (`ConfigDef.defineInternal`), those that its authorizer reads directly, and the
+//! replication throttles.
 
-/// Their names, sorted.
+/// The property names, sorted.
 const INTERNAL: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "follower.replication.throttled.rate",
@@ -16,7 +16,7 @@ const INTERNAL: &[&str] = &[
     "unstable.feature.versions.enable",
 ];
 
-/// Whether a setting of brokers is one of those.
+/// Returns whether DescribeConfigs omits a broker property unless it is set explicitly.
 pub(crate) fn is_internal(name: &str) -> bool {
     INTERNAL.binary_search(&name).is_ok()
 }

@@ -1,16 +1,17 @@
-//! What a misspelt name was meant to be.
+//! Suggests the intended property for a misspelled name.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{IGNORED, PROPERTIES};
 
-/// One wrong character in so many is a typing error.
+/// A name counts as a typo if it has at most one edit per this many characters.
 const CHARS_PER_ERROR: usize = 5;
 
-/// The known property that a name was most likely meant to be; `None` when it resembles none. Names
-/// are compared without regard to letter case and to `_` or `-` for dots; a word too many, a word
-/// missing and words in another order count as errors, too.
+/// Returns the known property that is most similar to `name`, or `None` if none is close.
+///
+/// The comparison is case-insensitive and treats `_` and `-` as dots. A name also matches if it has
+/// one extra word, lacks one word, or has its words in a different order.
 #[must_use]
 pub fn likeliest(name: &str) -> Option<&'static str> {
     let written = plain(name);
@@ -44,7 +45,7 @@ fn words(name: &[u8]) -> Vec<&[u8]> {
     words
 }
 
-/// How many words two sorted lists have in common.
+/// Returns the number of words that two sorted lists have in common.
 fn shared(one: &[&[u8]], other: &[&[u8]]) -> usize {
     let mut left = other.to_vec();
     let take = |word: &&&[u8]| {
@@ -54,7 +55,8 @@ fn shared(one: &[&[u8]], other: &[&[u8]]) -> usize {
     one.iter().filter(take).count()
 }
 
-/// The characters to add, drop, change or swap with their neighbour between two names.
+/// Returns the edit distance, counting insertions, deletions, substitutions and adjacent
+/// transpositions.
 fn distance(one: &[u8], other: &[u8]) -> usize {
     let mut before_last: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=other.len()).collect();
@@ -78,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_name_leads_to_the_one_that_was_meant() {
+    fn misspelled_name_suggests_the_intended_property() {
         for (written, meant) in [
             ("num.partition", "num.partitions"),
             ("num.partitons", "num.partitions"),
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_another_kind_leads_nowhere() {
+    fn unrelated_name_has_no_suggestion() {
         for name in [
             "no.such.key",
             "schema.registry.url",

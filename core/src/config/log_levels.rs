@@ -1,37 +1,37 @@
-//! How much the driver logs, by Kafka's names: the settings of a broker's loggers. They hold until
-//! the broker stops, as in Apache Kafka.
+//! Broker logger levels, using Kafka's level names. As in Apache Kafka, a change lasts until the
+//! broker stops.
 
 use alloc::collections::BTreeMap;
 
-/// The logger that the others follow.
+/// The logger whose level the other loggers inherit.
 pub const ROOT_LOGGER: &str = "root";
 
-/// All loggers: the parts of the program, as they are called in `--log`.
+/// All logger names. They match the targets of `--log`.
 pub const LOGGERS: [&str; 3] = [ROOT_LOGGER, "verdict_core", "verdict_net_tokio"];
 
-/// How much is logged. The order is that of Kafka's names.
+/// A log level. The variants are in alphabetical order, not in order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LogLevel {
-    /// All but single steps.
+    /// Everything except step-by-step tracing.
     Debug,
-    /// What failed.
+    /// Failed operations.
     Error,
-    /// What ends the broker.
+    /// Errors that stop the broker.
     Fatal,
-    /// What an operator may want to know.
+    /// Events of interest to an operator.
     Info,
     /// Everything.
     Trace,
-    /// What may need somebody.
+    /// Conditions that may need an operator's attention.
     Warn,
 }
 
 impl LogLevel {
-    /// All of them.
+    /// All levels.
     pub const ALL: [Self; 6] =
         [Self::Debug, Self::Error, Self::Fatal, Self::Info, Self::Trace, Self::Warn];
 
-    /// Kafka's name.
+    /// Returns Kafka's name for the level.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -44,7 +44,7 @@ impl LogLevel {
         }
     }
 
-    /// The one of that name, in capitals.
+    /// Parses an upper-case level name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|level| level.name() == name)
@@ -65,14 +65,14 @@ impl Default for LogLevels {
 }
 
 impl LogLevels {
-    /// What a logger logs; one that there is not follows the root.
+    /// Returns the effective level of a logger. An unknown logger has the root level.
     #[must_use]
     pub fn of(&self, logger: &str) -> LogLevel {
         self.own.get(logger).copied().unwrap_or(self.root)
     }
 
-    /// Gives a logger a level, or for `None` that of the root again, which keeps its own. Whether
-    /// there is such a logger.
+    /// Sets the level of a logger. `None` makes it inherit the root level again, and leaves the
+    /// root logger unchanged. Returns whether the logger exists.
     pub fn set(&mut self, logger: &str, level: Option<LogLevel>) -> bool {
         let Some(known) = LOGGERS.into_iter().find(|known| *known == logger) else { return false };
         match level {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loggers_without_a_level_follow_the_root() {
+    fn loggers_without_a_level_inherit_the_root_level() {
         let mut levels = LogLevels::default();
         assert!(levels.set("verdict_core", Some(LogLevel::Trace)));
         assert!(levels.set(ROOT_LOGGER, Some(LogLevel::Warn)));

@@ -1,8 +1,9 @@
-//! The broker's settings under Kafka's own property names.
+//! Broker configuration, using Kafka's property names.
 //!
-//! A name that neither Kafka 4.4.0 nor Verdict has is refused, where Apache Kafka only warns: a
-//! misspelt setting of an exactly-once broker should not pass unnoticed. Names that Kafka has and
-//! we do not act upon are accepted, with a warning, and so are those of others ([`is_foreign`]).
+//! A property that neither Kafka 4.4.0 nor Verdict defines is rejected. Apache Kafka only logs a
+//! warning, but a misspelled property on an exactly-once broker should not go unnoticed. Kafka
+//! properties that Verdict does not use are accepted with a warning, and so are well-known
+//! properties of other software ([`is_foreign`]).
 
 mod dynamic;
 mod file;
@@ -50,50 +51,50 @@ pub use self::value::{
     MigrationPolicy, Ratio,
 };
 
-/// Why settings are refused. Each names its culprit.
+/// An invalid configuration. Every variant names the offending property.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// No such property.
-    #[error("no property is called {name:?}{}", did_you_mean(name))]
+    /// The property does not exist.
+    #[error("unknown property {name:?}{}", did_you_mean(name))]
     UnknownProperty {
-        /// The name.
+        /// The property name.
         name: String,
     },
-    /// A `\u` without its four digits.
-    #[error("{name}: after \\u there must be four hexadecimal digits; a backslash is written \\\\")]
+    /// A `\u` escape that is not followed by four hexadecimal digits.
+    #[error("{name}: \\u must be followed by four hex digits; write a backslash as \\\\")]
     BadEscape {
-        /// The property.
+        /// The property name.
         name: String,
     },
     /// A value of the wrong type.
-    #[error("{name}: {value:?} is no {expected}")]
+    #[error("{name}: invalid value {value:?}, expected {expected}")]
     BadValue {
-        /// The property.
+        /// The property name.
         name: String,
-        /// The value.
+        /// The rejected value.
         value: String,
-        /// What it should have been.
+        /// The expected type.
         expected: &'static str,
     },
-    /// A number beyond its bounds.
-    #[error("{name}: {value} is not in {min}..={max}")]
+    /// A number outside the valid range.
+    #[error("{name}: {value} is outside the valid range {min} to {max}")]
     OutOfBounds {
-        /// The property.
+        /// The property name.
         name: String,
-        /// The value.
+        /// The rejected value.
         value: String,
-        /// The smallest allowed.
+        /// The minimum, inclusive.
         min: i64,
-        /// The largest allowed.
+        /// The maximum, inclusive.
         max: i64,
     },
-    /// Two values that do not go together.
+    /// A value that conflicts with another property.
     #[error("{name}: {rule}")]
     Contradiction {
         /// The property to change.
         name: &'static str,
-        /// What it must keep to.
+        /// The violated constraint.
         rule: &'static str,
     },
 }
@@ -102,37 +103,38 @@ fn did_you_mean(name: &str) -> String {
     likeliest(name).map_or_else(String::new, |known| alloc::format!("; did you mean {known}?"))
 }
 
-/// Why a properties file is refused.
+/// An invalid properties file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FileError {
-    /// One line of it.
+    /// An error on one line.
     #[error("line {line}: {error}")]
     Line {
-        /// The line, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong with it.
+        /// The error on that line.
         error: ConfigError,
     },
-    /// The whole of it: two values that do not go together.
+    /// A conflict between two properties.
     #[error(transparent)]
     Whole(#[from] ConfigError),
 }
 
-/// A property that was accepted and does nothing.
+/// A warning about a property that was accepted but has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{name} has no effect here")]
+#[error("{name} has no effect in Verdict")]
 pub struct ConfigWarning {
-    /// The property.
+    /// The property name.
     pub name: String,
 }
 
 impl BrokerConfig {
-    /// Sets one property. One that Kafka has and we do not act upon is only told; ask
-    /// [`is_ignored`].
+    /// Sets one property. A Kafka property that the core does not use ([`is_ignored`]) is only
+    /// stored, so that DescribeConfigs can report it.
     ///
     /// # Errors
     ///
-    /// The property is unknown, or the value is not one of its own. Nothing was changed.
+    /// Fails if the property is unknown or the value is invalid. The configuration is then
+    /// unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         match self.set_field(name, value) {
             Some(Ok(())) => {
@@ -154,12 +156,12 @@ impl BrokerConfig {
         }
     }
 
-    /// Sets what a properties file says, all of it or nothing, and checks the whole. Returns the
-    /// properties that have no effect.
+    /// Applies a properties file atomically and validates the result. Returns a warning for each
+    /// property that has no effect.
     ///
     /// # Errors
     ///
-    /// The first line that is refused, or two values that do not go together.
+    /// Returns the first invalid line, or a conflict between two properties.
     pub fn apply_properties(&mut self, text: &str) -> Result<Vec<ConfigWarning>, FileError> {
         let mut changed = self.clone();
         let mut warnings = Vec::new();
@@ -175,16 +177,16 @@ impl BrokerConfig {
         Ok(warnings)
     }
 
-    /// Checks what one property alone cannot say.
+    /// Checks the constraints that involve more than one property.
     ///
     /// # Errors
     ///
-    /// [`ConfigError::Contradiction`], the first that is found.
+    /// Returns the first [`ConfigError::Contradiction`] found.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.contradictions().into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// All [`ConfigError::Contradiction`]s between settings.
+    /// Returns every [`ConfigError::Contradiction`] between properties.
     #[must_use]
     pub fn contradictions(&self) -> Vec<ConfigError> {
         let consumer = |smallest, value, largest| smallest <= value && value <= largest;
@@ -192,7 +194,8 @@ impl BrokerConfig {
             (
                 self.effective_log_retention_ms() != 0,
                 "log.retention.ms",
-                "must be -1 (unlimited) or at least 1, also when given in minutes or hours",
+                "must be -1 (unlimited) or at least 1; this also applies to \
+                     log.retention.minutes and log.retention.hours",
             ),
             (self.log_roll_ms.is_none_or(|ms| ms >= 1), "log.roll.ms", "must be at least 1"),
             (
@@ -207,7 +210,8 @@ impl BrokerConfig {
                     self.group_consumer_max_session_timeout_ms,
                 ),
                 "group.consumer.session.timeout.ms",
-                "must lie between its min and max",
+                "must be between group.consumer.min.session.timeout.ms and \
+                     group.consumer.max.session.timeout.ms",
             ),
             (
                 consumer(
@@ -216,7 +220,8 @@ impl BrokerConfig {
                     self.group_consumer_max_heartbeat_interval_ms,
                 ),
                 "group.consumer.heartbeat.interval.ms",
-                "must lie between its min and max",
+                "must be between group.consumer.min.heartbeat.interval.ms and \
+                     group.consumer.max.heartbeat.interval.ms",
             ),
             (
                 consumer(
@@ -225,7 +230,8 @@ impl BrokerConfig {
                     self.group_consumer_max_assignment_interval_ms,
                 ),
                 "group.consumer.assignment.interval.ms",
-                "must lie between its min and max",
+                "must be between group.consumer.min.assignment.interval.ms and \
+                     group.consumer.max.assignment.interval.ms",
             ),
             (
                 self.group_consumer_heartbeat_interval_ms < self.group_consumer_session_timeout_ms,
@@ -236,21 +242,21 @@ impl BrokerConfig {
                 self.max_connections_per_ip > 0
                     || self.max_connections_per_ip_overrides.iter().next().is_some(),
                 "max.connections.per.ip",
-                "may be 0 only where max.connections.per.ip.overrides lets somebody in",
+                "can be 0 only if max.connections.per.ip.overrides is set",
             ),
             (
                 self.queued_max_request_bytes <= 0
                     || self.queued_max_request_bytes >= i64::from(self.socket_request_max_bytes),
                 "queued.max.request.bytes",
-                "must hold one request of socket.request.max.bytes",
+                "must be at least socket.request.max.bytes",
             ),
         ];
         let broken = rules.into_iter().filter(|(holds, ..)| !holds);
         broken.map(|(_, name, rule)| ConfigError::Contradiction { name, rule }).collect()
     }
 
-    /// The age at which records may be deleted, in ms, whichever unit it was given in; -1 keeps
-    /// them.
+    /// Returns the log retention time in ms, regardless of the unit it was configured in. -1 means
+    /// unlimited.
     #[must_use]
     pub fn effective_log_retention_ms(&self) -> i64 {
         let hours = i64::from(self.log_retention_hours) * 3_600_000;
@@ -259,23 +265,23 @@ impl BrokerConfig {
         if ms < 0 { -1 } else { ms }
     }
 
-    /// The age at which a segment is closed, in ms, whichever unit it was given in.
+    /// Returns the maximum segment age in ms, regardless of the unit it was configured in.
     #[must_use]
     pub fn effective_log_roll_ms(&self) -> i64 {
         self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
     }
 
-    /// How long an unused group's offsets are kept, in ms.
+    /// Returns the retention time for the offsets of an inactive group, in ms.
     #[must_use]
     pub fn offsets_retention_ms(&self) -> i64 {
         i64::from(self.offsets_retention_minutes) * 60_000
     }
 }
 
-/// Body of a fuzz target: any bytes as a properties file.
+/// Fuzz target body that parses arbitrary bytes as a properties file.
 pub fn fuzz_properties(data: &[u8]) {
     let mut config = BrokerConfig::default();
     if config.apply_properties(&decode(data)).is_ok() {
-        assert_eq!(config.validate(), Ok(()), "what was applied holds");
+        assert_eq!(config.validate(), Ok(()), "an applied configuration must be valid");
     }
 }

@@ -1,5 +1,6 @@
-//! The settings of Apache Kafka 4.4.0 that nothing acts upon here, with their types and defaults:
-//! tools read them back, and who gave one is told what was given.
+//! Types and defaults of the Apache Kafka 4.4.0 properties that the core does not use.
+//! DescribeConfigs still reports them, with the configured value if there is one, because tools
+//! read them.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -7,31 +8,31 @@ use alloc::string::{String, ToString};
 
 use super::BrokerConfig;
 
-/// Kafka's types, with its numbers (`ConfigDef.Type` as DescribeConfigs tells it).
+/// Kafka's `ConfigDef.Type`. The discriminants are the ids that DescribeConfigs returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OtherKind {
     /// `true` or `false`.
     Boolean = 1,
-    /// Any text.
+    /// A string.
     Text = 2,
-    /// 32 bits.
+    /// A 32-bit integer.
     Int = 3,
-    /// 16 bits.
+    /// A 16-bit integer.
     Short = 4,
-    /// 64 bits.
+    /// A 64-bit integer.
     Long = 5,
-    /// A decimal.
+    /// A floating-point number.
     Double = 6,
-    /// Words, separated by commas.
+    /// A comma-separated list.
     List = 7,
     /// The name of a Java class.
     Class = 8,
-    /// A secret, which is never told.
+    /// A sensitive value, which is never returned.
     Password = 9,
 }
 
 impl OtherKind {
-    /// Kafka's words for a value that is none of this kind; `None` for one that is.
+    /// Returns Kafka's error message if `value` is not of this type.
     pub(crate) fn misfit(self, value: &str) -> Option<&'static str> {
         let value = value.trim();
         let (is_one, otherwise) = match self {
@@ -49,16 +50,16 @@ impl OtherKind {
     }
 }
 
-/// A setting that nothing acts upon.
+/// A property that the core does not use, but DescribeConfigs reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Other {
-    /// Its name.
+    /// The property name.
     pub name: &'static str,
-    /// Its type.
+    /// The value type.
     pub kind: OtherKind,
-    /// Its default; "" also for one that has none, unless it is a list.
+    /// The default value, or "" if there is none.
     pub default: &'static str,
-    /// Whether it has a default at all.
+    /// Whether the property has a default. Distinguishes an empty default from none.
     pub has_default: bool,
 }
 
@@ -72,11 +73,12 @@ const fn unset(name: &'static str, kind: OtherKind) -> Other {
     Other { name, kind, default: "", has_default: false }
 }
 
-/// Values that were given for settings that nothing acts upon, by name.
+/// Configured values of the properties that the core does not use, by name.
 pub type GivenOthers = BTreeMap<String, String>;
 
 impl BrokerConfig {
-    /// What some of [`OTHERS`] are here, whatever was given.
+    /// Returns the actual values of some [`OTHERS`] properties. They take precedence over the
+    /// configured values.
     #[must_use]
     pub fn true_others(&self) -> [(&'static str, String); 5] {
         let or = |given: &String, one: String| if given.is_empty() { one } else { given.clone() };
@@ -95,8 +97,8 @@ impl BrokerConfig {
     }
 }
 
-/// All of them, by name.
-#[rustfmt::skip] // a table
+/// All describe-only properties, sorted by name.
+#[rustfmt::skip] // keep one row per line
 pub const OTHERS: &[Other] = &[
     unset("advertised.listeners", List),
     unset("alter.config.policy.class.name", Class),
@@ -366,7 +368,7 @@ mod tests {
     use crate::config::{PROPERTIES, is_ignored};
 
     #[test]
-    fn each_setting_that_nothing_acts_upon_is_accepted_and_stands_in_one_table() {
+    fn describe_only_configs_are_ignored_and_listed_only_once() {
         assert!(OTHERS.is_sorted_by_key(|other| other.name));
         for other in OTHERS {
             assert!(is_ignored(other.name), "{}", other.name);
@@ -379,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn each_default_is_of_its_kind_and_other_texts_are_not() {
+    fn defaults_match_their_types_and_invalid_values_do_not() {
         for other in OTHERS.iter().filter(|other| other.has_default) {
             assert_eq!(other.kind.misfit(other.default), None, "{}", other.name);
         }
@@ -389,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_is_kept_and_what_is_true_is_known() {
+    fn configured_values_are_stored_and_actual_values_are_reported() {
         let mut config = BrokerConfig { node_id: 7, ..BrokerConfig::default() };
         config.set("num.io.threads", "3").unwrap();
         config.set("broker.id", "5").unwrap();

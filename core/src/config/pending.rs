@@ -1,7 +1,7 @@
-//! Settings that are known and checked, and that nothing reads yet: what they are for is not built.
-//! Setting one draws a warning. Whoever builds it takes its line out.
+//! Properties that are parsed and validated, but whose feature is not implemented yet. Setting one
+//! causes a warning. Remove a property from the list when you implement it.
 
-/// Their names, sorted.
+/// The names of the unimplemented properties, sorted.
 pub const PENDING: &[&str] = &[
     "default.replication.factor",
     "log.index.size.max.bytes",
@@ -23,7 +23,8 @@ pub const PENDING: &[&str] = &[
     "unstable.feature.versions.enable",
 ];
 
-/// Whether setting a property changes nothing: one that Verdict does not have, or not yet.
+/// Returns whether a property has no effect in the core, because it is ignored or not implemented
+/// yet.
 #[must_use]
 pub fn has_no_effect(name: &str) -> bool {
     PENDING.binary_search(&name).is_ok() || super::is_ignored(name)

@@ -1,19 +1,19 @@
-//! Numbers for single addresses: `10.0.0.1:100,db.example:20`.
+//! The value type of `max.connections.per.ip.overrides`, for example `10.0.0.1:100,db.example:20`.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use super::value::Value;
 
-/// Most connections at a time from some hosts, by their names or addresses.
+/// Connection limits by host name or IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PerAddress(BTreeMap<String, i32>);
 
 impl PerAddress {
-    /// None.
+    /// No overrides.
     pub const NONE: Self = Self(BTreeMap::new());
 
-    /// Each host with its number.
+    /// Returns each host with its limit.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i32)> {
         self.0.iter().map(|(host, number)| (host.as_str(), *number))
     }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_may_be_names_and_addresses_of_both_kinds() {
+    fn hosts_can_be_names_or_ipv4_or_ipv6_addresses() {
         let read = PerAddress::parse(" 10.0.0.1:5, [::1]:7 ,db:0,").unwrap();
         assert_eq!(read.to_text(), "10.0.0.1:5,::1:7,db:0");
         assert_eq!(PerAddress::parse(&read.to_text()), Some(read));

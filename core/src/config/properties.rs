@@ -1,24 +1,25 @@
-//! Turns the table of settings into a struct, its defaults, and a setter by name.
+//! The `properties!` macro, which generates the config struct, its defaults and its by-name
+//! accessors from the property table.
 
-/// One setting, for documentation.
+/// The definition of one broker property, for documentation and DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Property {
     /// The name in a properties file.
     pub name: &'static str,
-    /// The type, in Kafka's words.
+    /// The type, using Kafka's type names.
     pub kind: &'static str,
-    /// The default as it would be written; "" for "not set".
+    /// The default in properties file syntax, or "" if it is not set.
     pub default: &'static str,
-    /// The smallest allowed number.
+    /// The minimum of a numeric property.
     pub min: Option<i64>,
-    /// The largest allowed number.
+    /// The maximum of a numeric property.
     pub max: Option<i64>,
-    /// What it is for.
+    /// The description.
     pub doc: &'static str,
 }
 
 impl Property {
-    /// Kafka's number of its type (`ConfigDef.Type` as DescribeConfigs tells it).
+    /// Returns the `ConfigDef.Type` id that DescribeConfigs reports.
     #[must_use]
     pub fn type_id(&self) -> i8 {
         match self.kind {
@@ -32,13 +33,13 @@ impl Property {
         }
     }
 
-    /// Whether its value is a list, to which words can be added.
+    /// Returns whether the value is a list, which supports APPEND and SUBTRACT.
     #[must_use]
     pub fn is_list(&self) -> bool {
         self.kind.starts_with("list")
     }
 
-    /// Whether it can be changed while the broker runs.
+    /// Returns whether the property can be changed at runtime.
     #[must_use]
     pub fn is_dynamic(&self) -> bool {
         super::is_dynamic(self.name)
@@ -49,32 +50,34 @@ macro_rules! properties {
     ($($(#[doc = $doc:literal])+
        $field:ident: $type:ty = $default:expr, $text:literal, $name:literal, [$min:expr, $max:expr];)*
     ) => {
-        /// Every setting the core and its drivers read. A field is named after its property, dots
-        /// as underscores; units are in the names or in the text.
+        /// The configuration of the core and its drivers. Each field is named after its property,
+        /// with underscores for dots. Units are given in the name or the description.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct BrokerConfig {
-            /// Host that clients are told to connect to.
+            /// The host advertised to clients.
             pub advertised_host: String,
-            /// Port that clients are told to connect to.
+            /// The port advertised to clients.
             pub advertised_port: i32,
-            /// The folder of the logs, as operators know it.
+            /// The log directory path that is reported to operators.
             pub log_dir: String,
-            /// 128 bits from the driver for topic ids and the cluster id; differ in each life.
+            /// 128 random bits from the driver, used to generate topic ids and the cluster id. Must
+            /// differ on every start.
             pub entropy: u128,
-            /// Bytes of a segment at most, whatever a topic says; 0 for no such bound. For
-            /// simulators, whose worlds are short.
+            /// An upper bound on the segment size that overrides topic configs, or 0 for none. Lets
+            /// short simulator runs roll segments.
             pub segment_bytes_max: u32,
-            /// Address and port that are listened on, as far as the driver says.
+            /// The bound address and port, if the driver provides them.
             pub listen_address: String,
-            /// Names of the settings that were given, their defaults too.
+            /// The properties that were set explicitly, even if to their default.
             pub given: alloc::collections::BTreeSet<&'static str>,
-            /// `listeners` as it came out, where the driver serves several or others than PLAINTEXT.
+            /// The effective `listeners`, if the driver has several listeners or one that is not
+            /// PLAINTEXT.
             pub listeners: String,
-            /// `advertised.listeners`, likewise.
+            /// The effective `advertised.listeners`, under the same condition.
             pub advertised_listeners: String,
-            /// How much the driver logs at the start.
+            /// The driver's initial log levels.
             pub log_levels: super::LogLevels,
-            /// What was given for settings that nothing acts upon.
+            /// Configured values of the properties that the core does not use.
             pub given_others: super::GivenOthers,
             $($(#[doc = $doc])+ pub $field: $type,)*
         }
@@ -98,7 +101,7 @@ macro_rules! properties {
             }
         }
 
-        /// Every setting that is known; those of [`super::PENDING`] do nothing yet.
+        /// All properties of [`BrokerConfig`]. Those in [`super::PENDING`] have no effect yet.
         pub const PROPERTIES: &[super::Property] = &[$(super::Property {
             name: $name,
             kind: <$type as super::value::Value>::KIND,
@@ -109,7 +112,7 @@ macro_rules! properties {
         },)*];
 
         impl BrokerConfig {
-            /// Sets the field of a property; `None` when there is no such property.
+            /// Sets the field for a property. Returns `None` if the property does not exist.
             pub(super) fn set_field(
                 &mut self,
                 name: &str,
@@ -123,8 +126,8 @@ macro_rules! properties {
                 }
             }
 
-            /// The properties that are not as in `other`, with their values as they would be
-            /// written.
+            /// Returns the properties whose values differ from `other`, with the values in
+            /// properties file syntax.
             #[must_use]
             pub fn differing(&self, other: &Self) -> alloc::vec::Vec<(&'static str, String)> {
                 let values = [$(
@@ -134,8 +137,8 @@ macro_rules! properties {
                 values.into_iter().flatten().collect()
             }
 
-            /// A property's value as it would be written; `None` when there is no such property,
-            /// "" when it is not set.
+            /// Returns a property's value in properties file syntax: "" if it is not set, `None` if
+            /// the property does not exist.
             #[must_use]
             pub fn get(&self, name: &str) -> Option<String> {
                 match name {

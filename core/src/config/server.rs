@@ -1,69 +1,71 @@
-//! Properties that the core passes over and the server around it acts upon: where it listens and
-//! stores, who it is, and what it must not serve without.
+//! Properties that the core ignores and the server uses: listeners, storage location, node identity
+//! and security.
 
-/// Their names, sorted, and what each is for.
-#[rustfmt::skip] // a table
+/// The server's properties with their descriptions, sorted by name.
+#[rustfmt::skip] // keep one row per line
 pub const OF_THE_SERVER: &[(&str, &str)] = &[
-    ("advertised.listeners", "The address that clients are told, for each listener."),
-    ("broker.id", "The node's id where `node.id` is not set."),
-    ("config.providers", "Names for what `${name:…}` in a value is filled in from."),
-    ("connection.failed.authentication.delay.ms", "How long who failed to log in waits for the answer, in ms: 100 if not set."),
-    ("connections.max.reauth.ms", "After how long a client must log in again on its connection, in ms; 0 for never."),
-    ("controller.listener.names", "Listeners of controllers, which are not served to clients."),
-    ("inter.broker.listener.name", "The listener by which members of a cluster reach each other."),
-    ("listener.security.protocol.map", "What each listener speaks: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
-    ("listeners", "Where clients are served: `NAME://HOST:PORT`, several with commas."),
-    ("log.dir", "The data directory where `log.dirs` is not set."),
-    ("log.dirs", "The data directory; one folder. `--data` goes over it."),
-    ("principal.builder.class", "Refused when it is another class than Apache Kafka's own."),
-    ("process.roles", "Refused when it is `controller` alone; otherwise without effect."),
-    ("sasl.enabled.mechanisms", "Ways to log in: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER."),
-    ("sasl.jaas.config", "Users and options of one listener and mechanism."),
-    ("sasl.mechanism.inter.broker.protocol", "How a member of a cluster logs in to the others: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512."),
-    ("sasl.oauthbearer.allow.unverified.audience", "Takes tokens for any audience where none is expected."),
-    ("sasl.oauthbearer.allow.unverified.issuer", "Takes tokens of any issuer where none is expected."),
-    ("sasl.oauthbearer.clock.skew.seconds", "How far the clocks of issuer and broker may differ: 30 if not set."),
-    ("sasl.oauthbearer.expected.audience", "Audiences of which a token must name one."),
-    ("sasl.oauthbearer.expected.issuer", "The issuer that a token must name."),
-    ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "How often the keys are fetched again, in ms: an hour if not set."),
-    ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "The longest rest between two attempts to fetch keys, in ms."),
-    ("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", "The first rest after a failed attempt to fetch keys, in ms; it doubles."),
-    ("sasl.oauthbearer.jwks.endpoint.url", "Where the keys are that tokens are signed with: `https:` or `file:`."),
-    ("sasl.oauthbearer.jwt.validator.class", "Refused when it is another class than Apache Kafka's own."),
-    ("sasl.oauthbearer.scope.claim.name", "The claim that has the scope: `scope` if not set."),
-    ("sasl.oauthbearer.sub.claim.name", "The claim that has the user's name: `sub` if not set."),
-    ("sasl.server.callback.handler.class", "How tokens and passwords are checked, of Apache Kafka's own classes."),
-    ("sasl.server.max.receive.size", "Largest request before a login is complete, in bytes: 524288 if not set."),
-    ("security.inter.broker.protocol", "The name of that listener where `inter.broker.listener.name` is not set."),
-    ("ssl.cipher.suites", "Cipher suites, by their Java names; all that are safe if not set."),
-    ("ssl.client.auth", "Whether clients show a certificate: `required`, `requested` or `none`."),
-    ("ssl.enabled.protocols", "`TLSv1.2`, `TLSv1.3` or both, as if not set."),
-    ("ssl.endpoint.identification.algorithm", "Members of a cluster compare each other's names with their certificates unless it is set to nothing."),
-    ("ssl.engine.factory.class", "Refused when it is another class than Apache Kafka's own."),
+    ("advertised.listeners", "The address advertised to clients for each listener."),
+    ("broker.id", "The node id, if `node.id` is not set."),
+    ("config.providers", "The names of the config providers that resolve `${name:…}` references in values."),
+    ("connection.failed.authentication.delay.ms", "Delay before responding to a failed authentication, in ms. Default: 100."),
+    ("connections.max.reauth.ms", "Time after which a client must re-authenticate on its connection, in ms. 0 disables re-authentication."),
+    ("controller.listener.names", "The names of the controller listeners. Verdict does not serve clients on them."),
+    ("inter.broker.listener.name", "The listener used for communication between the brokers of a cluster."),
+    ("listener.security.protocol.map", "The security protocol of each listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
+    ("listeners", "Comma-separated list of addresses to listen on, each as `NAME://HOST:PORT`."),
+    ("log.dir", "The data directory, if `log.dirs` is not set."),
+    ("log.dirs", "The data directory. Only one is supported. `--data` overrides it."),
+    ("principal.builder.class", "Rejected unless it names Apache Kafka's built-in class."),
+    ("process.roles", "Rejected if `controller` is the only role. Otherwise it has no effect."),
+    ("sasl.enabled.mechanisms", "The enabled SASL mechanisms: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER."),
+    ("sasl.jaas.config", "The JAAS configuration (users and options) for one listener and mechanism."),
+    ("sasl.mechanism.inter.broker.protocol", "The SASL mechanism for inter-broker connections: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512."),
+    ("sasl.oauthbearer.allow.unverified.audience", "Whether to accept tokens for any audience if no expected audience is configured."),
+    ("sasl.oauthbearer.allow.unverified.issuer", "Whether to accept tokens from any issuer if no expected issuer is configured."),
+    ("sasl.oauthbearer.clock.skew.seconds", "Allowed clock skew between the token issuer and the broker, in seconds. Default: 30."),
+    ("sasl.oauthbearer.expected.audience", "The accepted audiences. A token must contain at least one of them."),
+    ("sasl.oauthbearer.expected.issuer", "The required issuer of a token."),
+    ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "Interval between JWKS refreshes, in ms. Default: one hour."),
+    ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "Maximum backoff between attempts to fetch the JWKS, in ms."),
+    ("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", "Initial backoff after a failed attempt to fetch the JWKS, in ms. It doubles after each failure."),
+    ("sasl.oauthbearer.jwks.endpoint.url", "The `https:` or `file:` URL of the JWKS used to verify token signatures."),
+    ("sasl.oauthbearer.jwt.validator.class", "Rejected unless it names one of Apache Kafka's built-in classes."),
+    ("sasl.oauthbearer.scope.claim.name", "The name of the scope claim. Default: `scope`."),
+    ("sasl.oauthbearer.sub.claim.name", "The name of the claim that contains the user name. Default: `sub`."),
+    ("sasl.server.callback.handler.class", "The handler that validates tokens and passwords. Only Apache Kafka's built-in classes are supported."),
+    ("sasl.server.max.receive.size", "Maximum request size before authentication completes, in bytes. Default: 524288."),
+    ("security.inter.broker.protocol", "The name of the inter-broker listener, if `inter.broker.listener.name` is not set."),
+    ("ssl.cipher.suites", "The enabled cipher suites, by their Java names. Default: all secure suites."),
+    ("ssl.client.auth", "Whether clients must present a certificate: `required`, `requested` or `none`."),
+    ("ssl.enabled.protocols", "The enabled TLS versions: `TLSv1.2`, `TLSv1.3` or both (the default)."),
+    ("ssl.endpoint.identification.algorithm", "Brokers verify each other's host names against their certificates, unless this is set to an empty string."),
+    ("ssl.engine.factory.class", "Rejected unless it names Apache Kafka's built-in class."),
     ("ssl.key.password", "The password of the private key."),
-    ("ssl.keystore.certificate.chain", "The broker's certificate and those above it, as PEM text."),
-    ("ssl.keystore.key", "The private key, as PEM text."),
-    ("ssl.keystore.location", "The file with the private key and its certificates."),
-    ("ssl.keystore.password", "The password of that file."),
-    ("ssl.keystore.type", "`PEM`, `PKCS12` or `JKS`, as if not set."),
-    ("ssl.principal.mapping.rules", "Makes users' names of the subjects of their certificates."),
-    ("ssl.truststore.certificates", "Certificates of who signs clients' certificates, as PEM text."),
-    ("ssl.truststore.location", "The file with those certificates."),
-    ("ssl.truststore.password", "The password of that file."),
-    ("ssl.truststore.type", "`PEM`, `PKCS12` or `JKS`, as if not set."),
-    ("verdict.bucket", "The bucket that several brokers share: `s3://NAME`, `gs://NAME`, `az://NAME` or a folder."),
+    ("ssl.keystore.certificate.chain", "The broker's certificate chain, in PEM format."),
+    ("ssl.keystore.key", "The private key, in PEM format."),
+    ("ssl.keystore.location", "The path of the keystore file, which contains the private key and its certificate chain."),
+    ("ssl.keystore.password", "The password of the keystore file."),
+    ("ssl.keystore.type", "The keystore format: `PEM`, `PKCS12` or `JKS` (the default)."),
+    ("ssl.principal.mapping.rules", "Rules that map the subject of a client certificate to a user name."),
+    ("ssl.truststore.certificates", "The trusted CA certificates for verifying client certificates, in PEM format."),
+    ("ssl.truststore.location", "The path of the truststore file, which contains the trusted CA certificates."),
+    ("ssl.truststore.password", "The password of the truststore file."),
+    ("ssl.truststore.type", "The truststore format: `PEM`, `PKCS12` or `JKS` (the default)."),
+    ("verdict.bucket", "The bucket shared by the brokers of a cluster: `s3://NAME`, `gs://NAME`, `az://NAME` or a directory."),
 ];
 
-/// What the names of providers' own settings begin with.
+/// The prefix of config provider properties.
 const PROVIDERS: &str = "config.providers.";
 
-/// What the names of one listener's own settings begin with.
+/// The prefix of per-listener properties.
 const LISTENER: &str = "listener.name.";
-/// Of the core in general, and of the server for one listener.
+/// Properties that belong to the core when set broker-wide, and to the server when set per
+/// listener.
 const OF_LISTENERS: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
 
-/// Whether the server acts upon a property: one of [`OF_THE_SERVER`], or such a one for one listener
-/// (`listener.name.NAME.…`) or for one mechanism of it (`listener.name.NAME.MECHANISM.…`).
+/// Returns whether the server uses a property. That is the case for those in [`OF_THE_SERVER`],
+/// also with a listener prefix (`listener.name.NAME.…`) or a listener and mechanism prefix
+/// (`listener.name.NAME.MECHANISM.…`).
 #[must_use]
 pub fn is_of_the_server(name: &str) -> bool {
     let is_listed =
@@ -83,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_of_one_listener_and_mechanism_are_the_servers_as_the_general_ones_are() {
+    fn server_keys_are_recognized_with_listener_and_mechanism_prefixes() {
         for (name, expected) in [
             ("ssl.client.auth", true),
             ("listener.name.inside.ssl.client.auth", true),

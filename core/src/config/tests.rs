@@ -1,11 +1,11 @@
-//! Tests of the settings.
+//! Tests of the broker configuration.
 
 use std::string::String;
 
 use super::*;
 
 #[test]
-fn every_default_is_what_the_table_says_and_can_be_set() {
+fn every_default_matches_its_text_and_can_be_set() {
     let mut config = BrokerConfig::default();
     for property in PROPERTIES {
         assert_eq!(
@@ -23,7 +23,7 @@ fn every_default_is_what_the_table_says_and_can_be_set() {
 }
 
 #[test]
-fn the_defaults_are_those_of_kafka() {
+fn defaults_match_kafka() {
     for (name, default) in [
         ("transaction.max.timeout.ms", "900000"),
         ("transactional.id.expiration.ms", "604800000"),
@@ -42,11 +42,14 @@ fn the_defaults_are_those_of_kafka() {
 }
 
 #[test]
-fn names_are_sorted_unique_and_either_ours_or_ignored() {
+fn property_lists_are_sorted_unique_and_disjoint() {
     assert!(IGNORED.is_sorted());
     assert!(PENDING.is_sorted());
     assert!(OF_THE_SERVER.is_sorted());
-    assert!(OF_THE_SERVER.iter().all(|(name, _)| IGNORED.contains(name)), "the core has none");
+    assert!(
+        OF_THE_SERVER.iter().all(|(name, _)| IGNORED.contains(name)),
+        "the core must ignore every server key"
+    );
     for name in PENDING {
         assert!(PROPERTIES.iter().any(|property| property.name == *name), "{name}");
     }
@@ -58,24 +61,32 @@ fn names_are_sorted_unique_and_either_ours_or_ignored() {
 }
 
 #[test]
-fn a_refusal_names_its_culprit() {
+fn error_message_names_the_offending_property() {
     let mut config = BrokerConfig::default();
     let before = config.clone();
     for (name, value, message) in [
+        ("num.partitons", "3", "unknown property \"num.partitons\"; did you mean num.partitions?"),
+        ("no.such.key", "1", "unknown property \"no.such.key\""),
+        ("num.partitions", "many", "num.partitions: invalid value \"many\", expected int"),
         (
-            "num.partitons",
-            "3",
-            "no property is called \"num.partitons\"; did you mean num.partitions?",
+            "num.partitions",
+            "99999999999",
+            "num.partitions: invalid value \"99999999999\", expected int",
         ),
-        ("no.such.key", "1", "no property is called \"no.such.key\""),
-        ("num.partitions", "many", "num.partitions: \"many\" is no int"),
-        ("num.partitions", "99999999999", "num.partitions: \"99999999999\" is no int"),
-        ("delete.topic.enable", "yes", "delete.topic.enable: \"yes\" is no boolean"),
-        ("verdict.durability", "none", "verdict.durability: \"none\" is no one of fsync, os"),
+        (
+            "delete.topic.enable",
+            "yes",
+            "delete.topic.enable: invalid value \"yes\", expected boolean",
+        ),
+        (
+            "verdict.durability",
+            "none",
+            "verdict.durability: invalid value \"none\", expected one of fsync, os",
+        ),
         (
             "verdict.feature.transaction.version",
             "3",
-            "verdict.feature.transaction.version: 3 is not in 0..=2",
+            "verdict.feature.transaction.version: 3 is outside the valid range 0 to 2",
         ),
     ] {
         assert_eq!(std::format!("{}", config.set(name, value).unwrap_err()), message);
@@ -88,7 +99,7 @@ fn a_refusal_names_its_culprit() {
 }
 
 #[test]
-fn nobody_is_let_in_only_where_some_hosts_are() {
+fn zero_max_connections_per_ip_requires_overrides() {
     let mut config = BrokerConfig::default();
     config.set("max.connections.per.ip", "0").unwrap();
     let refused = std::format!("{}", config.validate().unwrap_err());
@@ -98,7 +109,7 @@ fn nobody_is_let_in_only_where_some_hosts_are() {
 }
 
 #[test]
-fn assignors_are_named_or_given_by_kafkas_classes() {
+fn assignors_accept_short_names_and_kafka_class_names() {
     let classes = "org.apache.kafka.coordinator.group.assignor.RangeAssignor , uniform";
     for (text, expected) in [
         ("uniform", Some(Assignors::Uniform)),
@@ -116,7 +127,7 @@ fn assignors_are_named_or_given_by_kafkas_classes() {
 }
 
 #[test]
-fn a_properties_file_is_applied_as_java_reads_it() {
+fn properties_file_is_parsed_with_java_syntax() {
     let mut config = BrokerConfig::default();
     let warnings = config
         .apply_properties(
@@ -139,7 +150,7 @@ fn a_properties_file_is_applied_as_java_reads_it() {
 }
 
 #[test]
-fn a_file_with_one_bad_line_changes_nothing() {
+fn file_with_one_invalid_line_changes_nothing() {
     let mut config = BrokerConfig::default();
     assert!(config.apply_properties("num.partitions=3\nnope=1").is_err());
     assert!(config.apply_properties("num.partitions=3\nlog.retention.hours=0").is_err());
@@ -147,7 +158,7 @@ fn a_file_with_one_bad_line_changes_nothing() {
 }
 
 #[test]
-fn the_finer_unit_wins() {
+fn finer_time_unit_takes_precedence() {
     let mut config = BrokerConfig::default();
     assert_eq!(config.effective_log_retention_ms(), 168 * 3_600_000);
     config.set("log.retention.minutes", "2").unwrap();
@@ -159,7 +170,7 @@ fn the_finer_unit_wins() {
 
 proptest::proptest! {
     #[test]
-    fn any_text_is_a_properties_file_or_refused(text: String, pick: usize, value: i64) {
+    fn arbitrary_text_is_applied_or_rejected_without_panic(text: String, pick: usize, value: i64) {
         fuzz_properties(text.as_bytes());
         let property = &PROPERTIES[pick % PROPERTIES.len()];
         fuzz_properties(std::format!("{}={value}\n{text}", property.name).as_bytes());

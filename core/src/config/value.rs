@@ -1,23 +1,23 @@
-//! The types of settings, and how each is read from text.
+//! The value types of properties, and their parsers.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// Why a text is no value.
+/// An error from parsing a property value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refused {
-    /// Not of the type.
+    /// The text is not of the named type.
     NotA(&'static str),
-    /// A number outside its bounds.
+    /// The number is outside the valid range.
     OutOfBounds { min: i64, max: i64 },
 }
 
-/// A type of settings.
+/// A type that a property can have.
 pub(super) trait Value: Sized {
     const KIND: &'static str;
     fn parse(text: &str) -> Option<Self>;
     fn to_text(&self) -> String;
-    /// What the bounds are compared with.
+    /// Returns the number to check against the bounds, if the type is numeric.
     fn number(&self) -> Option<i64> {
         None
     }
@@ -105,23 +105,23 @@ macro_rules! choices {
 }
 
 choices! {
-    /// What an acknowledgement promises.
+    /// The durability guarantee for acknowledged writes.
     Durability ("one of fsync, os") {
-        /// The records are on disk.
+        /// The records are synced to disk.
         Fsync = "fsync",
         /// The records are in the operating system's page cache.
         Os = "os",
     }
-    /// Whose timestamps the log keeps.
+    /// The source of record timestamps.
     MessageTimestampType ("one of CreateTime, LogAppendTime") {
-        /// The producer's.
+        /// The timestamp set by the producer.
         CreateTime = "CreateTime",
-        /// The broker's, when it appends.
+        /// The time at which the broker appended the batch.
         LogAppendTime = "LogAppendTime",
     }
-    /// The codec of what is stored.
+    /// The compression codec for stored batches.
     CompressionType ("one of uncompressed, zstd, lz4, snappy, gzip, producer") {
-        /// None.
+        /// No compression.
         Uncompressed = "uncompressed",
         /// Zstandard.
         Zstd = "zstd",
@@ -131,23 +131,24 @@ choices! {
         Snappy = "snappy",
         /// gzip.
         Gzip = "gzip",
-        /// Whatever the producer chose.
+        /// The codec that the producer used.
         Producer = "producer",
     }
-    /// Which way a group may move between the protocols (KIP-848).
+    /// The directions in which a group may be converted between protocols (KIP-848).
     MigrationPolicy ("one of disabled, downgrade, upgrade, bidirectional") {
-        /// Neither way.
+        /// No conversion.
         Disabled = "disabled",
-        /// From the consumer protocol to the classic one.
+        /// From the consumer protocol to the classic protocol.
         Downgrade = "downgrade",
-        /// From the classic protocol to the consumer one.
+        /// From the classic protocol to the consumer protocol.
         Upgrade = "upgrade",
-        /// Both ways.
+        /// Both directions.
         Bidirectional = "bidirectional",
     }
 }
 
-/// What happens to old records: deleted, compacted, or both. Neither is allowed and keeps all.
+/// Whether old records are deleted, compacted or both. If neither flag is set, all records are
+/// retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CleanupPolicy {
     /// Segments beyond retention are deleted.
@@ -187,8 +188,8 @@ impl Value for CleanupPolicy {
     }
 }
 
-/// The server-side assignors that consumer groups may use; the first is for groups whose members
-/// name none.
+/// The server-side assignors that consumer groups may use. The first is the default for groups
+/// whose members do not request one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Assignors {
     /// Only `uniform`.
@@ -202,7 +203,7 @@ pub enum Assignors {
 }
 
 impl Assignors {
-    /// Their names in order.
+    /// Returns the assignor names in order.
     #[must_use]
     pub const fn names(self) -> &'static [&'static str] {
         match self {
@@ -213,7 +214,7 @@ impl Assignors {
         }
     }
 
-    /// Their names in order, as a message lists them.
+    /// Returns the assignor names as a comma-separated list for error messages.
     #[must_use]
     pub const fn listed(self) -> &'static str {
         match self {
@@ -228,7 +229,7 @@ impl Assignors {
 impl Value for Assignors {
     const KIND: &'static str = "list of uniform, range";
 
-    /// Names, or the classes of Apache Kafka's that they stand for.
+    /// Accepts short names and the corresponding Apache Kafka class names.
     fn parse(text: &str) -> Option<Self> {
         let word = |word: &str| match word.trim() {
             "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => Some(true),
@@ -250,7 +251,7 @@ impl Value for Assignors {
     }
 }
 
-/// A host and a port, with a colon between them.
+/// An address in `HOST:PORT` form.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Address(pub String);
 
@@ -267,10 +268,10 @@ impl Value for Address {
     }
 }
 
-/// A decimal from 0 to 1, without floats.
+/// A fixed-point decimal from 0 to 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ratio {
-    /// Millionths.
+    /// The value in parts per million.
     pub ppm: u32,
 }
 

@@ -1,8 +1,8 @@
-//! Changing what exists: settings of topics and brokers, and more partitions for a topic. Kafka's
-//! checks (`ConfigurationControlManager`, `ReplicationControlManager.createPartitions`).
+//! Plans changes to topic and broker configs, and additional partitions, with Kafka's validation
+//! (`ConfigurationControlManager`, `ReplicationControlManager.createPartitions`).
 //!
-//! The plans are made on what is persisted: the node lets one change of this kind be under way at
-//! a time.
+//! Plans are based on the persisted state, so the node allows only one such change in flight at a
+//! time.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -18,53 +18,53 @@ use super::records::MetaRecord;
 use super::{CONFIG_OF_BROKER, CONFIG_OF_TOPIC, Meta, MetaError};
 use crate::config::PROPERTIES;
 
-/// What becomes of a setting: Kafka's `AlterConfigOp.OpType`.
+/// Kafka's `AlterConfigOp.OpType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AlterOpKind {
-    /// It gets the value.
+    /// Sets the value.
     Set,
-    /// It has no value any more.
+    /// Removes the value.
     Delete,
-    /// The words of the value are added to the list.
+    /// Adds the given items to a list value.
     Append,
-    /// The words of the value are taken out of the list.
+    /// Removes the given items from a list value.
     Subtract,
 }
 
-/// One change of a setting.
+/// One incremental config change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AlterOp {
-    /// The setting.
+    /// The config name.
     pub name: String,
-    /// What becomes of it.
+    /// The operation.
     pub kind: AlterOpKind,
-    /// The value; none for a deletion.
+    /// The operand. Unused for a deletion.
     pub value: String,
 }
 
-/// More partitions for a topic, as CreatePartitions asks for them.
+/// One topic of a CreatePartitions request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NewPartitions {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// How many it is to have.
+    /// The new total number of partitions.
     pub count: i32,
-    /// The nodes of each new one, when they are named.
+    /// The replica assignment of each new partition, if specified.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
-/// Records, and the dynamic settings there are with them.
+/// The records to append, and the dynamic configs that result from them.
 pub type BrokerPlan = (Vec<Bytes>, BTreeMap<Arc<str>, Arc<str>>);
 
 pub(super) type Values = BTreeMap<Arc<str>, Arc<str>>;
 
 impl Meta {
-    /// The records that change some settings of a topic.
+    /// Returns the records that incrementally alter a topic's configs.
     ///
     /// # Errors
-    /// The first of Kafka's checks that the change does not pass.
+    /// Returns the first validation error, in Kafka's order.
     pub fn plan_alter_topic(&self, name: &str, ops: &[AlterOp]) -> Result<Vec<Bytes>, MetaError> {
-        // The settings are checked first, also of a topic that there is none of.
+        // The configs are validated first, even if the topic does not exist.
         let topic = self.topic(name).ok_or(MetaError::UnknownTopic);
         let mut after = topic.as_ref().map(|topic| topic.configs.clone()).unwrap_or_default();
         for op in ops {
@@ -77,10 +77,10 @@ impl Meta {
         Ok(config_records(CONFIG_OF_TOPIC, name, &after, ops.iter().map(|op| &*op.name)))
     }
 
-    /// The records that give a topic these settings and no others.
+    /// Returns the records that replace all config overrides of a topic.
     ///
     /// # Errors
-    /// As [`Meta::plan_alter_topic`].
+    /// See [`Meta::plan_alter_topic`].
     pub fn plan_replace_topic(
         &self,
         name: &str,
@@ -93,10 +93,11 @@ impl Meta {
         Ok(config_records(CONFIG_OF_TOPIC, name, &after, touched))
     }
 
-    /// The records that change some dynamic settings of this broker, or of all of them for "".
+    /// Plans an incremental change to this broker's dynamic configs, or to the cluster-wide
+    /// defaults if `resource` is "".
     ///
     /// # Errors
-    /// When words are to be added to what is no list.
+    /// Fails if APPEND or SUBTRACT targets a config that is not a list.
     pub fn plan_alter_broker(
         &self,
         resource: &str,
@@ -112,8 +113,8 @@ impl Meta {
         Ok((config_records(CONFIG_OF_BROKER, resource, &after, touched), after))
     }
 
-    /// The records that give this broker, or all of them for "", these dynamic settings and no
-    /// others.
+    /// Plans the replacement of all of this broker's dynamic configs, or of the cluster-wide
+    /// defaults if `resource` is "".
     #[must_use]
     pub fn plan_replace_broker(&self, resource: &str, values: &[(String, String)]) -> BrokerPlan {
         let after = owned(values);
@@ -125,11 +126,11 @@ impl Meta {
         if resource.is_empty() { &self.cluster_configs } else { &self.broker_configs }
     }
 
-    /// The records that give a topic more partitions. `left` is how many the request may still
-    /// create.
+    /// Returns the records that add partitions to a topic. `left` is the number of partitions that
+    /// the request may still create.
     ///
     /// # Errors
-    /// The first of Kafka's checks that the wish does not pass.
+    /// Returns the first validation error, in Kafka's order.
     pub fn plan_partitions(
         &self,
         wish: &NewPartitions,
@@ -185,8 +186,8 @@ pub(super) fn owned(values: &[(String, String)]) -> Values {
     values.iter().map(|(name, value)| (Arc::from(&**name), Arc::from(&**value))).collect()
 }
 
-/// `list` says whether the setting is a list, and its default; `None` when there is no such
-/// setting, which only the check of the whole may refuse.
+/// Applies one operation to `values`. `list` has whether the config is a list, and its default. It
+/// is `None` for an unknown config, which the caller rejects when it validates the result.
 pub(super) fn apply(
     values: &mut Values,
     op: &AlterOp,
@@ -227,7 +228,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
 
-/// A record for each touched name, once.
+/// Returns one `ConfigRecord` for each distinct name in `touched`.
 pub(super) fn config_records<'a>(
     resource_type: i8,
     resource: &str,

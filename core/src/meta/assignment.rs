@@ -1,6 +1,8 @@
-//! Which nodes an operator wants a partition on: Kafka's `PartitionChangeRecord`, with its replicas alone.
+//! Manual partition assignments, stored as Kafka's `PartitionChangeRecord` with only the replicas
+//! field.
 //!
-//! Only members over a bucket write it. The image passes over it; their part in the cluster obeys it.
+//! Only clustered brokers write this record. The metadata image ignores it, and the `cluster`
+//! module applies it.
 
 use alloc::vec::Vec;
 
@@ -9,12 +11,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::codec::{Reader, RecordFault, put_compact_length, put_uvarint};
 use crate::types::{PartitionId, TopicId};
 
-/// The record's api key.
+/// The record's API key.
 pub(crate) const PARTITION_CHANGE: u32 = 5;
 const FRAME: [u32; 3] = [1, PARTITION_CHANGE, 0];
 const REPLICAS_TAG: u32 = 2;
 
-/// The record that assigns a partition to these nodes; to none, and it may be anywhere.
+/// Encodes a record that assigns a partition to `nodes`. An empty list lets any node lead the
+/// partition.
 pub(crate) fn encode(id: PartitionId, nodes: &[i32]) -> Bytes {
     let (mut out, mut field) = (BytesMut::new(), BytesMut::new());
     FRAME.into_iter().for_each(|number| put_uvarint(&mut out, number));
@@ -22,13 +25,14 @@ pub(crate) fn encode(id: PartitionId, nodes: &[i32]) -> Bytes {
     out.put_u128(id.topic_id.0);
     put_compact_length(&mut field, nodes.len());
     nodes.iter().for_each(|node| field.put_i32(*node));
-    let length = u32::try_from(field.len()).expect("each node is named once");
+    let length =
+        u32::try_from(field.len()).expect("a replica list has no duplicates, so it is short");
     [1, REPLICAS_TAG, length].into_iter().for_each(|number| put_uvarint(&mut out, number));
     out.put_slice(&field);
     out.freeze()
 }
 
-/// Reads one.
+/// Decodes an assignment record.
 pub(crate) fn decode(record: &[u8]) -> Result<(PartitionId, Vec<i32>), RecordFault> {
     let mut reader = Reader::new(record);
     for _ in FRAME {

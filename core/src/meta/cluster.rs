@@ -1,9 +1,10 @@
-//! The cluster's id and the boots of its node.
+//! The cluster id and broker registration.
 //!
-//! The id is drawn at the first boot and kept as a ConfigRecord of all brokers named
-//! [`CLUSTER_ID_CONFIG`]. Each boot writes a RegisterBrokerRecord whose broker epoch is the
-//! number of the boot, from 1; the leader epoch of every partition is one less, so it begins at 0
-//! and rises with each boot, which keeps what an older life wrote apart from this one's.
+//! The id is generated on the first start and stored as a cluster-wide ConfigRecord named
+//! [`CLUSTER_ID_CONFIG`]. Each start writes a RegisterBrokerRecord whose broker epoch counts the
+//! starts from 1. The leader epoch of every partition is the broker epoch minus one. It therefore
+//! starts at 0 and increases with every restart, which distinguishes the batches written by
+//! different runs.
 
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -16,15 +17,16 @@ use super::features::{SUPPORTED, TRANSACTION_VERSION};
 use super::records::{MetaRecord, RegisterBroker};
 use super::{CONFIG_OF_BROKER, Meta};
 
-/// Where the cluster's id is kept.
+/// The name of the config that stores the cluster id.
 pub const CLUSTER_ID_CONFIG: &str = "verdict.cluster.id";
 
-/// Kafka's number for the PLAINTEXT protocol.
+/// Kafka's id of the PLAINTEXT security protocol.
 const PLAINTEXT: i16 = 0;
 
 impl Meta {
-    /// The records of this boot, to be appended in one batch before anything is served. At the
-    /// first boot the features come first, as in every metadata log, then the cluster's id.
+    /// Returns the records for this start, which must be appended in one batch before serving
+    /// requests. On the first start they begin with the features, as in every metadata log,
+    /// followed by the cluster id.
     pub fn plan_boot(&mut self) -> Vec<Bytes> {
         let mut records = self.founding();
         let incarnation = self.ids.next_id().0;
@@ -45,7 +47,7 @@ impl Meta {
         records.iter().map(|record| self.encode(record)).collect()
     }
 
-    /// What the metadata of a new cluster begin with.
+    /// Returns the bootstrap records of a new cluster: the feature levels and the cluster id.
     pub fn plan_founding(&mut self) -> Vec<Bytes> {
         self.founding().iter().map(|record| self.encode(record)).collect()
     }
@@ -77,20 +79,21 @@ impl Meta {
             .map(|(name, level)| MetaRecord::FeatureLevel { name: Arc::from(name), level })
     }
 
-    /// The cluster's id in Kafka's form, 22 digits of URL safe base64; `None` before the first
-    /// boot is persisted.
+    /// Returns the cluster id in Kafka's format (22 characters of URL-safe base64), or `None` until
+    /// the bootstrap records are persisted.
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
 
-    /// The number of this boot, from 1; 0 before the first one is persisted.
+    /// Returns the broker epoch, which counts the starts from 1. It is 0 until the first
+    /// registration is persisted.
     #[must_use]
     pub const fn broker_epoch(&self) -> i64 {
         self.broker_epoch
     }
 
-    /// The leader epoch of every partition in this life: 0 in the first.
+    /// Returns the leader epoch of all partitions in this run. It is 0 in the first run.
     #[must_use]
     pub fn leader_epoch(&self) -> i32 {
         i32::try_from(self.broker_epoch.saturating_sub(1).max(0)).unwrap_or(i32::MAX)

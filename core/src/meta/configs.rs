@@ -1,4 +1,4 @@
-//! The settings of topics: Kafka 4.4.0's names, types, bounds, defaults and broker synonyms
+//! Topic config definitions, with Kafka 4.4.0's names, types, bounds, defaults and broker synonyms
 //! (`LogConfig`, `ServerTopicConfigSynonyms`).
 
 use alloc::format;
@@ -8,35 +8,35 @@ use alloc::sync::Arc;
 use super::MetaError;
 use crate::codec::parts_per_million;
 
-/// The type and bounds of a setting.
+/// The type and valid values of a topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConfigKind {
     /// `true` or `false`.
     Bool,
-    /// A whole number between two bounds, both included.
+    /// An integer in an inclusive range.
     Int(i64, i64),
-    /// One of some words.
+    /// One of the given strings.
     Word(&'static [&'static str]),
-    /// Some of some words, separated by commas; may be empty.
+    /// A comma-separated list of the given strings. May be empty.
     Words(&'static [&'static str]),
     /// A decimal between 0 and 1.
     Ratio,
-    /// Pairs of numbers (`0:1,2:3`), `*`, or nothing.
+    /// A list of `partition:broker` pairs (`0:1,2:3`), `*`, or empty.
     Throttle,
 }
 
-/// A setting of topics.
+/// The definition of a topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TopicConfig {
-    /// Its name.
+    /// The config name.
     pub name: &'static str,
-    /// Its type and bounds.
+    /// The type and valid values.
     pub kind: ConfigKind,
-    /// Its default.
+    /// The default value.
     pub default: &'static str,
-    /// The broker setting that a topic without a value of its own takes.
+    /// The broker config that applies if the topic has no override.
     pub broker_synonym: Option<&'static str>,
-    /// What it is for.
+    /// The description.
     pub doc: &'static str,
 }
 
@@ -61,50 +61,50 @@ const fn row(
     TopicConfig { name, kind, default, broker_synonym, doc }
 }
 
-/// Every setting of topics, by name.
-#[rustfmt::skip] // a table
+/// All topic configs, sorted by name.
+#[rustfmt::skip] // keep one row per line
 pub const TOPIC_CONFIGS: &[TopicConfig] = &[
-    row("cleanup.policy", Words(POLICIES), "delete", "log.cleanup.policy", "What happens to old records: delete, compact, both, or neither."),
-    row("compression.gzip.level", Int(-1, 9), "-1", "compression.gzip.level", "Level of gzip when compression.type is gzip."),
-    row("compression.lz4.level", Int(1, 17), "9", "compression.lz4.level", "Level of lz4 when compression.type is lz4."),
-    row("compression.type", Word(CODECS), "producer", "compression.type", "How batches are stored: as the producer sent them, or in one codec."),
-    row("compression.zstd.level", Int(-131_072, 22), "3", "compression.zstd.level", "Level of zstd when compression.type is zstd."),
-    row("delete.retention.ms", Int(0, LONG_MAX), "86400000", "log.cleaner.delete.retention.ms", "How long a compacted topic keeps its tombstones, in ms."),
-    row("errors.deadletterqueue.group.enable", Bool, "false", "", "Whether share groups may put undeliverable records here."),
-    row("file.delete.delay.ms", Int(0, LONG_MAX), "60000", "log.segment.delete.delay.ms", "How long the files of a removed segment stay, in ms."),
-    row("flush.messages", Int(1, LONG_MAX), FOREVER, "log.flush.interval.messages", "Records between forced syncs of the log."),
-    row("flush.ms", Int(0, LONG_MAX), FOREVER, "log.flush.interval.ms", "Time between forced syncs of the log, in ms."),
-    row("follower.replication.throttled.replicas", Throttle, "", "", "Replicas whose followers are throttled."),
-    row("index.interval.bytes", Int(0, INT_MAX), "4096", "log.index.interval.bytes", "Bytes of records between two entries of an index."),
-    row("leader.replication.throttled.replicas", Throttle, "", "", "Replicas whose leaders are throttled."),
-    row("local.retention.bytes", Int(-2, LONG_MAX), "-2", "log.local.retention.bytes", "Bytes of a tiered log that stay local; -2 for retention.bytes."),
-    row("local.retention.ms", Int(-2, LONG_MAX), "-2", "log.local.retention.ms", "Age up to which a tiered log stays local, in ms; -2 for retention.ms."),
-    row("max.compaction.lag.ms", Int(1, LONG_MAX), FOREVER, "log.cleaner.max.compaction.lag.ms", "How long a record may wait for compaction, in ms."),
-    row("max.decompressed.message.bytes", Int(1, 2_147_483_639), "2147483639", "max.decompressed.message.bytes", "Largest record of a compressed batch, in bytes once decompressed."),
-    row("max.message.bytes", Int(0, INT_MAX), "1048588", "message.max.bytes", "Largest record batch, in bytes."),
-    row("message.timestamp.after.max.ms", Int(0, LONG_MAX), "3600000", "log.message.timestamp.after.max.ms", "How far a record's timestamp may lie after the broker's clock, in ms."),
-    row("message.timestamp.before.max.ms", Int(0, LONG_MAX), FOREVER, "log.message.timestamp.before.max.ms", "How far a record's timestamp may lie before the broker's clock, in ms."),
-    row("message.timestamp.type", Word(TIMESTAMPS), "CreateTime", "log.message.timestamp.type", "Whose timestamps the log keeps: the producer's or the broker's."),
-    row("min.cleanable.dirty.ratio", Ratio, "0.5", "log.cleaner.min.cleanable.ratio", "Share of a log that is not compacted before it is compacted again."),
-    row("min.compaction.lag.ms", Int(0, LONG_MAX), "0", "log.cleaner.min.compaction.lag.ms", "How long a record is safe from compaction, in ms."),
-    row("min.insync.replicas", Int(1, INT_MAX), "1", "min.insync.replicas", "Replicas that must have a record before acks=all is answered."),
-    row("preallocate", Bool, "false", "log.preallocate", "Whether segment files are created at their full size."),
-    row("remote.copy.lag.bytes", Int(-1, LONG_MAX), "-1", "log.remote.copy.lag.bytes", "Newer bytes behind which a segment may be copied to the remote tier."),
-    row("remote.copy.lag.ms", Int(-1, LONG_MAX), "0", "log.remote.copy.lag.ms", "Age at which a segment may be copied to the remote tier, in ms."),
-    row("remote.log.copy.disable", Bool, "false", "", "Whether nothing more is copied to the remote tier."),
-    row("remote.log.delete.on.disable", Bool, "false", "", "Whether the remote tier is emptied when it is switched off."),
-    row("remote.storage.enable", Bool, "false", "", "Whether old segments go to a remote tier."),
-    row("retention.bytes", Int(i64::MIN, LONG_MAX), "-1", "log.retention.bytes", "Size above which the oldest segments may be deleted, in bytes; -1 for none."),
-    row("retention.ms", Int(-1, LONG_MAX), WEEK_MS, "log.retention.ms", "Age at which records may be deleted, in ms; -1 keeps them."),
-    row("segment.bytes", Int(1_048_576, INT_MAX), "1073741824", "log.segment.bytes", "Size at which a segment is closed, in bytes."),
-    row("segment.index.bytes", Int(4, INT_MAX), "10485760", "log.index.size.max.bytes", "Size at which an index is full and its segment is closed, in bytes."),
-    row("segment.jitter.ms", Int(0, LONG_MAX), "0", "log.roll.jitter.ms", "Spread of the age at which segments are closed, in ms."),
-    row("segment.ms", Int(1, LONG_MAX), WEEK_MS, "log.roll.ms", "Age at which a segment is closed, in ms."),
-    row("unclean.leader.election.enable", Bool, "false", "unclean.leader.election.enable", "Whether a replica that lacks acknowledged records may lead."),
+    row("cleanup.policy", Words(POLICIES), "delete", "log.cleanup.policy", "Whether old records are deleted, compacted, both or neither."),
+    row("compression.gzip.level", Int(-1, 9), "-1", "compression.gzip.level", "The compression level if compression.type is gzip."),
+    row("compression.lz4.level", Int(1, 17), "9", "compression.lz4.level", "The compression level if compression.type is lz4."),
+    row("compression.type", Word(CODECS), "producer", "compression.type", "Compression codec for stored batches. producer keeps the codec that the producer used."),
+    row("compression.zstd.level", Int(-131_072, 22), "3", "compression.zstd.level", "The compression level if compression.type is zstd."),
+    row("delete.retention.ms", Int(0, LONG_MAX), "86400000", "log.cleaner.delete.retention.ms", "Retention time of tombstones in a compacted topic, in ms."),
+    row("errors.deadletterqueue.group.enable", Bool, "false", "", "Whether share groups may use this topic as a dead-letter queue."),
+    row("file.delete.delay.ms", Int(0, LONG_MAX), "60000", "log.segment.delete.delay.ms", "Delay before the files of a deleted segment are removed, in ms."),
+    row("flush.messages", Int(1, LONG_MAX), FOREVER, "log.flush.interval.messages", "Number of records between forced fsyncs of the log."),
+    row("flush.ms", Int(0, LONG_MAX), FOREVER, "log.flush.interval.ms", "Time between forced fsyncs of the log, in ms."),
+    row("follower.replication.throttled.replicas", Throttle, "", "", "The replicas whose replication is throttled on the follower side."),
+    row("index.interval.bytes", Int(0, INT_MAX), "4096", "log.index.interval.bytes", "Bytes of records between two index entries."),
+    row("leader.replication.throttled.replicas", Throttle, "", "", "The replicas whose replication is throttled on the leader side."),
+    row("local.retention.bytes", Int(-2, LONG_MAX), "-2", "log.local.retention.bytes", "Size of a tiered log that is retained locally, in bytes. -2 uses retention.bytes."),
+    row("local.retention.ms", Int(-2, LONG_MAX), "-2", "log.local.retention.ms", "Local retention time of a tiered log, in ms. -2 uses retention.ms."),
+    row("max.compaction.lag.ms", Int(1, LONG_MAX), FOREVER, "log.cleaner.max.compaction.lag.ms", "Maximum time before a record becomes eligible for compaction, in ms."),
+    row("max.decompressed.message.bytes", Int(1, 2_147_483_639), "2147483639", "max.decompressed.message.bytes", "Maximum decompressed size of a record in a compressed batch, in bytes."),
+    row("max.message.bytes", Int(0, INT_MAX), "1048588", "message.max.bytes", "Maximum size of a record batch, in bytes."),
+    row("message.timestamp.after.max.ms", Int(0, LONG_MAX), "3600000", "log.message.timestamp.after.max.ms", "Maximum time by which a record's timestamp may be later than the broker's clock, in ms."),
+    row("message.timestamp.before.max.ms", Int(0, LONG_MAX), FOREVER, "log.message.timestamp.before.max.ms", "Maximum time by which a record's timestamp may be earlier than the broker's clock, in ms."),
+    row("message.timestamp.type", Word(TIMESTAMPS), "CreateTime", "log.message.timestamp.type", "Whether records carry the producer's timestamp or the broker's append time."),
+    row("min.cleanable.dirty.ratio", Ratio, "0.5", "log.cleaner.min.cleanable.ratio", "Minimum fraction of a log that must be uncompacted before the log is compacted."),
+    row("min.compaction.lag.ms", Int(0, LONG_MAX), "0", "log.cleaner.min.compaction.lag.ms", "Minimum time that a record remains uncompacted, in ms."),
+    row("min.insync.replicas", Int(1, INT_MAX), "1", "min.insync.replicas", "Minimum number of replicas that must have a record before a write with acks=all succeeds."),
+    row("preallocate", Bool, "false", "log.preallocate", "Whether segment files are preallocated at their full size."),
+    row("remote.copy.lag.bytes", Int(-1, LONG_MAX), "-1", "log.remote.copy.lag.bytes", "Bytes of newer data that must follow a segment before it is copied to remote storage."),
+    row("remote.copy.lag.ms", Int(-1, LONG_MAX), "0", "log.remote.copy.lag.ms", "Age at which a segment may be copied to remote storage, in ms."),
+    row("remote.log.copy.disable", Bool, "false", "", "Whether copying segments to remote storage is disabled."),
+    row("remote.log.delete.on.disable", Bool, "false", "", "Whether remote data is deleted when tiered storage is disabled."),
+    row("remote.storage.enable", Bool, "false", "", "Whether tiered storage is enabled."),
+    row("retention.bytes", Int(i64::MIN, LONG_MAX), "-1", "log.retention.bytes", "Partition size above which the oldest segments may be deleted, in bytes, or -1 for no limit."),
+    row("retention.ms", Int(-1, LONG_MAX), WEEK_MS, "log.retention.ms", "Retention time of records, in ms, or -1 for no limit."),
+    row("segment.bytes", Int(1_048_576, INT_MAX), "1073741824", "log.segment.bytes", "Size at which a segment is rolled, in bytes."),
+    row("segment.index.bytes", Int(4, INT_MAX), "10485760", "log.index.size.max.bytes", "Maximum size of an index, in bytes. A segment is rolled when its index is full."),
+    row("segment.jitter.ms", Int(0, LONG_MAX), "0", "log.roll.jitter.ms", "Maximum random jitter subtracted from segment.ms, in ms."),
+    row("segment.ms", Int(1, LONG_MAX), WEEK_MS, "log.roll.ms", "Age at which a segment is rolled, in ms."),
+    row("unclean.leader.election.enable", Bool, "false", "unclean.leader.election.enable", "Whether a replica that lacks acknowledged records may be elected leader."),
 ];
 
-/// Settings that are kept, told and checked, and that nothing acts upon: what they are for is not
-/// built, or does not exist on one node. Sorted.
+/// Topic configs that are validated, stored and reported but have no effect, sorted by name. Their
+/// feature is not implemented or does not apply to a single node.
 pub const TOPIC_PENDING: &[&str] = &[
     "compression.gzip.level",
     "compression.lz4.level",
@@ -131,17 +131,17 @@ pub const TOPIC_PENDING: &[&str] = &[
     "unclean.leader.election.enable",
 ];
 
-/// Goes over `segment.bytes`, and may lie below its least value: for tests that want many segments.
-/// Kafka keeps it out of its documentation.
+/// Overrides `segment.bytes` and may be below its minimum, for tests that need many segments. Kafka
+/// does not document it.
 pub(super) const INTERNAL_SEGMENT_BYTES: TopicConfig = row(
     "internal.segment.bytes",
     Int(1, INT_MAX),
     "",
     "",
-    "Size at which a segment is closed, in bytes; for tests.",
+    "Size at which a segment is rolled, in bytes. For tests only.",
 );
 
-/// The setting of a name.
+/// Looks up a topic config by name.
 #[must_use]
 pub fn topic_config(name: &str) -> Option<&'static TopicConfig> {
     if name == INTERNAL_SEGMENT_BYTES.name {
@@ -150,7 +150,7 @@ pub fn topic_config(name: &str) -> Option<&'static TopicConfig> {
     TOPIC_CONFIGS.binary_search_by_key(&name, |config| config.name).ok().map(|i| &TOPIC_CONFIGS[i])
 }
 
-/// The setting of a name that is in the table, found when this is compiled.
+/// Looks up a topic config at compile time. An unknown name is a compile error.
 const fn known(name: &str) -> &'static TopicConfig {
     let mut at = 0;
     while at < TOPIC_CONFIGS.len() {
@@ -159,7 +159,7 @@ const fn known(name: &str) -> &'static TopicConfig {
         }
         at += 1;
     }
-    panic!("the name is not in the table")
+    panic!("unknown topic config name")
 }
 
 const fn is_same(one: &[u8], other: &[u8]) -> bool {
@@ -171,13 +171,13 @@ const fn is_same(one: &[u8], other: &[u8]) -> bool {
 }
 
 impl TopicConfig {
-    /// Whether its value is a list, to which words can be added.
+    /// Returns whether the value is a list, which supports APPEND and SUBTRACT.
     #[must_use]
     pub const fn is_list(&self) -> bool {
         matches!(self.kind, Words(_) | Throttle)
     }
 
-    /// The values it may have, for people.
+    /// Returns a human-readable description of the valid values.
     #[must_use]
     pub fn values(&self) -> String {
         match self.kind {
@@ -188,11 +188,11 @@ impl TopicConfig {
             Word(words) => words.join(", "),
             Words(words) => format!("list of {}", words.join(", ")),
             Ratio => String::from("0 to 1"),
-            Throttle => String::from("list of partition:node, or *"),
+            Throttle => String::from("list of partition:broker, or *"),
         }
     }
 
-    /// Kafka's number of its type (`ConfigDef.Type` as DescribeConfigs tells it).
+    /// Returns the `ConfigDef.Type` id that DescribeConfigs reports.
     #[must_use]
     pub const fn type_id(&self) -> i8 {
         match self.kind {
@@ -205,10 +205,10 @@ impl TopicConfig {
         }
     }
 
-    /// Checks a value as Kafka does: surrounding blanks do not count.
+    /// Validates a value as Kafka does, ignoring surrounding whitespace.
     ///
     /// # Errors
-    /// [`MetaError::InvalidConfig`] when it is not of the setting's type or out of bounds.
+    /// Returns [`MetaError::Config`] if the value has the wrong type or is out of range.
     pub fn check(&self, value: &str) -> Result<(), MetaError> {
         let value = value.trim();
         let Some(wrong) = self.fault(value) else { return Ok(()) };
@@ -216,7 +216,7 @@ impl TopicConfig {
         Err(MetaError::Config(message.into()))
     }
 
-    /// What is wrong with a value, in Kafka's words.
+    /// Returns Kafka's error message if the value is invalid.
     fn fault(&self, value: &str) -> Option<String> {
         let wrong = |fits: bool, why: &str| (!fits).then(|| String::from(why));
         match self.kind {
@@ -228,7 +228,7 @@ impl TopicConfig {
             Int(min, max) => match value.parse::<i64>() {
                 Err(_) if max <= INT_MAX => wrong(false, "Not a number of type INT"),
                 Err(_) => wrong(false, "Not a number of type LONG"),
-                // 0 is no level of gzip, the only number with a hole in its bounds.
+                // 0 is not a valid gzip level. This is the only range with a gap.
                 Ok(0) if self.name == "compression.gzip.level" => {
                     wrong(false, "Value must be between 1 and 9 or equal to -1")
                 }
@@ -257,7 +257,7 @@ fn one_of(words: &[&str]) -> String {
     format!("String must be one of: {}", words.join(", "))
 }
 
-/// Words that are there twice count once.
+/// Returns whether every item of the list is one of `words`. Duplicates are allowed.
 fn words_are_in(value: &str, words: &[&str]) -> bool {
     value.split(',').all(|word| words.contains(&word.trim()))
 }
@@ -271,13 +271,13 @@ pub(super) fn invalid(name: &str, reason: &'static str) -> MetaError {
     MetaError::InvalidConfig { name: Arc::from(name), reason }
 }
 
-/// A topic's settings, typed. Times are in ms, sizes in bytes; -1 stands for no bound where
-/// Kafka has it so.
+/// A topic's effective config in typed form. Times are in ms and sizes in bytes. As in Kafka, -1
+/// means unlimited for some fields.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TopicSettings {
-    /// `cleanup.policy` names compact.
+    /// Whether `cleanup.policy` includes `compact`.
     pub compact: bool,
-    /// `cleanup.policy` names delete.
+    /// Whether `cleanup.policy` includes `delete`.
     pub delete: bool,
     /// `compression.type`.
     pub compression_type: Arc<str>,
@@ -293,7 +293,7 @@ pub struct TopicSettings {
     pub max_message_bytes: i32,
     /// `max.decompressed.message.bytes`.
     pub max_decompressed_message_bytes: i32,
-    /// `message.timestamp.type` is LogAppendTime.
+    /// Whether `message.timestamp.type` is `LogAppendTime`.
     pub log_append_time: bool,
     /// `message.timestamp.before.max.ms`.
     pub timestamp_before_max_ms: i64,
@@ -311,24 +311,25 @@ pub struct TopicSettings {
     pub file_delete_delay_ms: i64,
     /// `index.interval.bytes`.
     pub index_interval_bytes: i32,
-    /// `min.cleanable.dirty.ratio` in millionths.
+    /// `min.cleanable.dirty.ratio` in parts per million.
     pub min_cleanable_dirty_ppm: u32,
 }
 
 impl TopicSettings {
-    /// Reads the settings through `value_of`, which gives a setting's checked text or nothing.
+    /// Builds the typed config. `value_of` returns the validated text of a config, or `None` if it
+    /// is not set.
     pub(super) fn read<'a>(value_of: impl Fn(&TopicConfig) -> Option<&'a str>) -> Self {
         let text = |config: &'static TopicConfig| -> &'a str {
             let given = value_of(config).filter(|value| config.check(value).is_ok());
             given.unwrap_or(config.default).trim()
         };
-        // Bounds were checked where a value was given: a broker's own setting may lie below what a
-        // topic may ask for.
+        // Do not check the bounds again. They were checked when the value was set, and a broker
+        // config may be below the minimum of its topic config.
         let long = |config: &'static TopicConfig| -> i64 {
             let given = value_of(config).and_then(|value| value.trim().parse().ok());
             given.or_else(|| config.default.parse().ok()).unwrap_or_default()
         };
-        // In bounds by the table, so nothing is cut off.
+        // The table's bounds fit in an `i32`, so nothing is truncated.
         let int = |config| i32::try_from(long(config)).unwrap_or(i32::MAX);
         let policies = text(const { known("cleanup.policy") });
         let has_policy = |name: &str| policies.split(',').any(|policy| policy.trim() == name);
@@ -367,7 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_sorted_and_every_default_is_valid() {
+    fn table_is_sorted_and_every_default_is_valid() {
         assert!(TOPIC_CONFIGS.windows(2).all(|pair| pair[0].name < pair[1].name));
         for config in TOPIC_CONFIGS {
             assert_eq!(config.check(config.default), Ok(()), "{}", config.name);
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_checked_as_kafka_does() {
+    fn values_are_validated_like_kafka() {
         let table = [
             ("retention.ms", "-1", true),
             ("retention.ms", "-2", false),
@@ -412,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_setting_is_unknown() {
+    fn unknown_config_name_is_not_found() {
         assert_eq!(topic_config("retention.weeks"), None);
     }
 }

@@ -1,5 +1,5 @@
-//! Creating topics: Kafka 4.4.0's checks in their order (`ControllerApis`,
-//! `ReplicationControlManager`), and the records of a topic that passes them.
+//! Topic creation: Kafka 4.4.0's validation in the same order (`ControllerApis`,
+//! `ReplicationControlManager`), and the records for a valid topic.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -18,30 +18,31 @@ use crate::types::{
     TopicName,
 };
 
-/// Longest topic name, in bytes: `name-partition` has to be a folder's name.
+/// The maximum length of a topic name in bytes, so that `name-partition` is a valid directory name.
 pub(crate) const NAME_BYTES_MAX: usize = 249;
-/// Who leads a partition that nobody was chosen for yet.
+/// The leader id of a partition that has not been assigned a leader yet.
 pub(crate) const NOBODY: i32 = -1;
-/// Kafka's `MAX_PARTITIONS_PER_BATCH`: partitions that one request may create.
+/// The maximum number of partitions that one request may create (Kafka's
+/// `MAX_PARTITIONS_PER_BATCH`).
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 
-/// A topic to create, as CreateTopics asks for it.
+/// One topic of a CreateTopics request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TopicSpec {
-    /// The name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; -1 for `num.partitions`.
+    /// The number of partitions, or -1 for `num.partitions`.
     pub partitions: i32,
-    /// How many replicas; -1 for the default.
+    /// The replication factor, or -1 for the default.
     pub replication_factor: i16,
-    /// A manual assignment: each partition's nodes.
+    /// A manual assignment: the index and replicas of each partition.
     pub assignments: Vec<(i32, Vec<i32>)>,
-    /// The topic's own settings.
+    /// The topic's config overrides.
     pub configs: Vec<(String, Option<String>)>,
 }
 
 impl TopicSpec {
-    /// A topic with defaults for everything.
+    /// Creates a spec that uses the defaults for everything but the name.
     #[must_use]
     pub fn named(name: &str) -> Self {
         Self {
@@ -54,24 +55,25 @@ impl TopicSpec {
     }
 }
 
-/// A topic that may be created.
+/// A validated topic that is ready to be created.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TopicPlan {
-    /// The name.
+    /// The topic name.
     pub name: TopicName,
-    /// The id; of no topic when only validated, and told nevertheless, as by Kafka.
+    /// The topic id. As in Kafka, a validate-only request also gets one, although no topic is
+    /// created.
     pub id: TopicId,
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: i32,
-    /// How many replicas: 1.
+    /// The replication factor, which is always 1.
     pub replication_factor: i16,
-    /// The topic's own settings.
+    /// The topic's config overrides.
     pub configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// What to append to the metadata log, in one batch; empty when only validated.
+    /// The records to append to the metadata log in one batch. Empty for a validate-only request.
     pub records: Vec<Bytes>,
 }
 
-/// The records of a topic of a cluster of several nodes, which work out who leads it.
+/// Returns the records that create a topic in a cluster, where the brokers compute the leaders.
 #[cfg(test)]
 pub(crate) fn topic_records(
     name: &TopicName,
@@ -101,9 +103,9 @@ pub(crate) fn topic_records(
 }
 
 impl Meta {
-    /// Plans the topics of one CreateTopics request: one result for each, in order. A planned
-    /// topic counts as existing until its records are persisted ([`Meta::replay`]) or
-    /// [`Meta::creation_failed`] takes it back.
+    /// Plans the topics of one CreateTopics request and returns one result for each, in order. The
+    /// name of a planned topic is reserved until its records are persisted ([`Meta::replay`]) or
+    /// [`Meta::creation_failed`] releases it.
     pub fn plan_create_all(
         &mut self,
         specs: &[TopicSpec],
@@ -113,7 +115,7 @@ impl Meta {
         for spec in specs {
             *count.entry(&spec.name).or_default() += 1;
         }
-        // Too many are refused before anything else is looked at.
+        // The limit on the total number of partitions is checked before the individual topics.
         let once = |spec: &&TopicSpec| count[spec.name.as_str()] == 1;
         let wanted = specs.iter().filter(once).filter(|spec| spec.name != METADATA_TOPIC);
         let wanted = wanted.map(|spec| self.partitions_wanted(spec)).fold(0, usize::saturating_add);
@@ -140,17 +142,17 @@ impl Meta {
         }
     }
 
-    /// Plans one topic; see [`Meta::plan_create_all`].
+    /// Plans one topic. See [`Meta::plan_create_all`].
     ///
     /// # Errors
-    /// The first of Kafka's checks that it does not pass.
+    /// Returns the first validation error, in Kafka's order.
     pub fn plan_create(
         &mut self,
         spec: &TopicSpec,
         validate_only: bool,
     ) -> Result<TopicPlan, MetaError> {
         let plans = self.plan_create_all(core::slice::from_ref(spec), validate_only);
-        plans.into_iter().next().expect("there is one plan for each topic")
+        plans.into_iter().next().expect("plan_create_all returns one result per topic")
     }
 
     fn plan_one(&mut self, spec: &TopicSpec, validate_only: bool) -> Result<TopicPlan, MetaError> {
@@ -183,7 +185,8 @@ impl Meta {
         Ok(plan)
     }
 
-    /// Plans a topic that was created elsewhere; `None` when it is known or on its way.
+    /// Plans the local creation of a topic that already exists in the cluster metadata. Returns
+    /// `None` if it exists locally or is being created.
     pub fn plan_placed(
         &mut self,
         name: &TopicName,
@@ -204,13 +207,13 @@ impl Meta {
         Some(plan)
     }
 
-    /// The creation of a planned topic could not be written: the name is free again.
+    /// Releases the name of a planned topic whose records could not be written.
     pub fn creation_failed(&mut self, name: &TopicName) {
         crate::mark!(MetaCreationFailed);
         self.creating.remove(name);
     }
 
-    /// Whether a topic's creation is planned and not yet persisted.
+    /// Returns whether a topic's creation is planned but not yet persisted.
     #[must_use]
     pub fn is_being_created(&self, name: &str) -> bool {
         self.creating.contains_key(name)
@@ -239,7 +242,7 @@ impl Meta {
         if !is_a_count(spec.partitions) {
             return Err(MetaError::InvalidPartitions);
         }
-        // No more than there are nodes to put them on.
+        // The replication factor cannot exceed the number of brokers.
         if usize::try_from(spec.replication_factor).is_ok_and(|wanted| wanted > self.node_count()) {
             return Err(MetaError::InvalidReplicationFactor);
         }
@@ -250,28 +253,30 @@ impl Meta {
         let mut seen = BTreeSet::new();
         for (partition, replicas) in assignments {
             if !seen.insert(*partition) {
-                return Err(MetaError::InvalidAssignment("a partition is assigned twice"));
+                return Err(MetaError::InvalidAssignment("a partition is assigned more than once"));
             }
             self.check_replicas(replicas)?;
         }
-        // Ascending by the set: consecutive from 0, or there is a gap.
+        // The set is sorted, so any mismatch with 0, 1, 2, ... is a gap.
         if !(0..).zip(&seen).all(|(expected, partition)| expected == *partition) {
             return Err(MetaError::InvalidAssignment("partitions are not consecutive from 0"));
         }
         i32::try_from(seen.len()).map_err(|_| MetaError::TooManyPartitions)
     }
 
-    /// Whether a partition can be given to these nodes.
+    /// Validates the replica list of one partition.
     pub(super) fn check_replicas(&self, replicas: &[i32]) -> Result<(), MetaError> {
         let mut seen = BTreeSet::new();
         if replicas.is_empty() {
             return Err(MetaError::InvalidAssignment("a replica list is empty"));
         }
         if !replicas.iter().all(|node| self.has_node(*node)) {
-            return Err(MetaError::InvalidAssignment("a node is not registered"));
+            return Err(MetaError::InvalidAssignment("a broker is not registered"));
         }
         if !replicas.iter().all(|node| seen.insert(node)) {
-            return Err(MetaError::InvalidAssignment("a node is named twice"));
+            return Err(MetaError::InvalidAssignment(
+                "a broker appears more than once in a replica list",
+            ));
         }
         Ok(())
     }
@@ -285,8 +290,9 @@ impl Meta {
         }
     }
 
-    /// The record of a new partition. One of several nodes says who leads it only where somebody
-    /// wishes so: all of them work it out from the rest.
+    /// Returns the record for a new partition. In a cluster it names a leader only if the request
+    /// has a manual assignment. Otherwise every broker computes the leader from the rest of the
+    /// metadata.
     pub(super) fn partition_record(
         &self,
         topic_id: TopicId,
@@ -307,7 +313,8 @@ impl Meta {
         })
     }
 
-    /// What keeps new partitions where somebody wished them. A node that is alone needs nothing.
+    /// Returns the records that pin new partitions to their manually assigned brokers. A standalone
+    /// node needs none.
     pub(super) fn assignment_records<'a>(
         &self,
         topic_id: TopicId,
@@ -318,8 +325,8 @@ impl Meta {
         wishes.filter(|_| self.nodes.is_some()).map(record).collect()
     }
 
-    /// The topic, its settings, then its partitions, so that a replay knows the settings when
-    /// the first partition comes to be.
+    /// Returns the topic record, then its config records, then its partition records, so that the
+    /// configs are known when the first partition is replayed.
     fn creation_records(&self, plan: &TopicPlan, leaders: &BTreeMap<i32, i32>) -> Vec<Bytes> {
         let topic = MetaRecord::Topic { name: plan.name.clone(), id: plan.id };
         let configs = plan.configs.iter().map(|(name, value)| MetaRecord::Config {
@@ -336,7 +343,8 @@ impl Meta {
         records.map(|record| self.encode(&record)).collect()
     }
 
-    /// The `__transaction_state` topic as Kafka creates it (`docs/protocol.md` §9.2).
+    /// Returns the spec of `__transaction_state`, with the configs that Kafka uses
+    /// (`docs/protocol.md` §9.2).
     #[must_use]
     pub fn transaction_state_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
         let segment_bytes = alloc::format!("{segment_bytes}");
@@ -353,7 +361,7 @@ impl Meta {
         )
     }
 
-    /// The `__consumer_offsets` topic as Kafka creates it.
+    /// Returns the spec of `__consumer_offsets`, with the configs that Kafka uses.
     #[must_use]
     pub fn consumer_offsets_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
         let segment_bytes = alloc::format!("{segment_bytes}");
@@ -378,11 +386,10 @@ fn undotted(name: &str) -> impl Iterator<Item = u8> + Clone {
     name.bytes().map(|byte| if byte == b'.' { b'_' } else { byte })
 }
 
-/// Kafka's rules for topic names (`Topic.validate`).
-/// Kafka's rules for topic names.
+/// Validates a topic name by Kafka's rules (`Topic.validate`).
 ///
 /// # Errors
-/// When the name breaks one; it says which.
+/// Returns [`MetaError::InvalidName`] with the violated rule.
 pub fn check_topic_name(name: &str) -> Result<(), MetaError> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     let reason = match name {
@@ -390,7 +397,7 @@ pub fn check_topic_name(name: &str) -> Result<(), MetaError> {
         "." | ".." => "'.' and '..' are not allowed",
         _ if name.len() > NAME_BYTES_MAX => "it is longer than 249 characters",
         _ if !name.bytes().all(legal) => {
-            "it has a character other than ASCII alphanumerics, '.', '_' and '-'"
+            "it contains a character other than ASCII alphanumerics, '.', '_' and '-'"
         }
         _ => return Ok(()),
     };
@@ -411,7 +418,7 @@ fn check_configs(
     Ok(configs)
 }
 
-/// Kafka's rules for a topic's own settings, each and together (`LogConfig.validate`).
+/// Validates a topic's config overrides, individually and in combination (`LogConfig.validate`).
 pub(super) fn check_settings(configs: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), MetaError> {
     for (name, value) in configs {
         let config = topic_config(name).ok_or_else(|| {
@@ -426,7 +433,10 @@ pub(super) fn check_settings(configs: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(
         configs.get(name).and_then(|value| value.trim().parse::<i64>().ok()).unwrap_or(default)
     };
     if number("min.compaction.lag.ms", 0) > number("max.compaction.lag.ms", i64::MAX) {
-        return Err(invalid("max.compaction.lag.ms", "less than min.compaction.lag.ms"));
+        return Err(invalid(
+            "max.compaction.lag.ms",
+            "must not be less than min.compaction.lag.ms",
+        ));
     }
     Ok(())
 }

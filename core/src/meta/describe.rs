@@ -1,4 +1,5 @@
-//! Which value a setting has, and where it comes from (`ConfigHelper`, `DynamicBrokerConfig`).
+//! Resolves the effective value and source of configs for DescribeConfigs (Kafka's `ConfigHelper`
+//! and `DynamicBrokerConfig`).
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -9,50 +10,50 @@ use super::configs::INTERNAL_SEGMENT_BYTES;
 use super::{Meta, TOPIC_CONFIGS, Topic, TopicConfig};
 use crate::config::{OTHERS, Other, PROPERTIES, Property, is_dynamic, is_internal};
 
-/// Where a value comes from: Kafka's `ConfigSource`, with its numbers.
+/// Kafka's `ConfigSource`, with its wire ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConfigSource {
-    /// The topic's own.
+    /// A topic override.
     Topic = 1,
-    /// Set for this broker while it ran.
+    /// A dynamic config of this broker.
     DynamicBroker = 2,
-    /// Set for all brokers while they ran.
+    /// A dynamic cluster-wide default.
     DynamicDefaultBroker = 3,
-    /// From the broker's file or command line.
+    /// The broker's properties file or command line.
     StaticBroker = 4,
-    /// The default.
+    /// The built-in default.
     Default = 5,
-    /// The group's own.
+    /// A group override.
     Group = 8,
 }
 
-/// A value on the way to the one that holds.
+/// One candidate value of a config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
-    /// The setting that gives it.
+    /// The name of the config that provides the value.
     pub name: &'static str,
     /// The value.
     pub value: String,
-    /// Where it comes from.
+    /// The source of the value.
     pub source: ConfigSource,
 }
 
-/// A setting and its value.
+/// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Described {
-    /// Its name.
+    /// The config name.
     pub name: &'static str,
-    /// The value that holds; `None` when it is not set.
+    /// The effective value, or `None` if it is not set.
     pub value: Option<String>,
-    /// Where that comes from.
+    /// The source of the effective value.
     pub source: ConfigSource,
-    /// Kafka's number of its type.
+    /// The `ConfigDef.Type` id.
     pub type_id: i8,
-    /// Whether it can only be set before a start.
+    /// Whether changing the config requires a restart.
     pub read_only: bool,
-    /// What it is for.
+    /// The description.
     pub doc: &'static str,
-    /// Every value there is for it, the one that holds first.
+    /// All candidate values in order of precedence, starting with the effective one.
     pub synonyms: Vec<Synonym>,
 }
 
@@ -61,7 +62,7 @@ impl Meta {
         resource.parse() == Ok(self.config.node_id)
     }
 
-    /// The values of a broker setting, the strongest first, without the default.
+    /// Returns the values of a broker config in order of precedence, without the default.
     fn of_broker<'a>(
         &'a self,
         name: &'a str,
@@ -74,7 +75,8 @@ impl Meta {
         layers.into_iter().filter_map(move |(source, values)| Some((source, values.get(name)?)))
     }
 
-    /// The same as synonyms.
+    /// Returns the values of a broker config as synonyms, in order of precedence and without the
+    /// default.
     pub(super) fn synonyms_of_broker(&self, name: &'static str) -> impl Iterator<Item = Synonym> {
         let of_broker = self.of_broker(name);
         of_broker.map(move |(source, value)| Synonym {
@@ -84,7 +86,8 @@ impl Meta {
         })
     }
 
-    /// The text of a topic's setting when one was given: its own, else the broker's.
+    /// Returns the topic's override if it has one, and otherwise the configured value of the broker
+    /// synonym.
     pub(super) fn given_value<'a>(
         &'a self,
         topic: &'a Topic,
@@ -101,12 +104,13 @@ impl Meta {
         topic.configs.get(config.name).or_else(of_broker).map(|value| &**value)
     }
 
-    /// Every setting of a topic.
+    /// Describes all configs of a topic.
     pub fn describe_topic<'a>(&'a self, topic: &'a Topic) -> impl Iterator<Item = Described> + 'a {
         self.describe_topic_with(&topic.configs)
     }
 
-    /// Every setting of a topic that has these of its own. An internal one is told where it is set.
+    /// Describes all configs of a topic that has the overrides `own`. An internal config is
+    /// included only if it is set.
     pub fn describe_topic_with<'a>(
         &'a self,
         own: &'a alloc::collections::BTreeMap<Arc<str>, Arc<str>>,
@@ -117,7 +121,7 @@ impl Meta {
         told.map(|config| self.describe_topic_config(own, config))
     }
 
-    /// One setting of a topic that has these of its own.
+    /// Describes one config of a topic that has the overrides `own`.
     #[must_use]
     pub fn describe_topic_config(
         &self,
@@ -153,8 +157,8 @@ impl Meta {
         }
     }
 
-    /// Every setting of this broker. Of those that nothing acts upon some have a true value,
-    /// whatever was given.
+    /// Describes all configs of this broker. `actual` has the real values of some describe-only
+    /// configs, which replace the configured values.
     pub fn describe_broker<'a>(
         &'a self,
         truth: &'a [(&'static str, String)],
@@ -173,7 +177,7 @@ impl Meta {
         known.chain(others).filter(is_told)
     }
 
-    /// A setting that nothing acts upon. Secrets are not told.
+    /// Describes a config that the core does not use. The caller must redact sensitive values.
     fn describe_other(&self, other: &'static Other, truth: Option<&String>) -> Described {
         let default = other.has_default.then(|| Synonym {
             name: other.name,
@@ -193,7 +197,7 @@ impl Meta {
         described_other(other, synonyms)
     }
 
-    /// The settings that all brokers were given while they ran.
+    /// Describes the dynamic cluster-wide defaults.
     pub fn describe_cluster_defaults(&self) -> impl Iterator<Item = Described> + '_ {
         let given = |property: &'static Property| {
             let value = self.cluster_configs.get(property.name)?;
@@ -216,7 +220,8 @@ impl Meta {
         PROPERTIES.iter().filter_map(given).chain(of_others)
     }
 
-    /// The dynamic settings of this broker, the weaker first: each is to be set in this order.
+    /// Returns the dynamic configs of this broker in the order in which to apply them, lowest
+    /// precedence first.
     pub fn dynamic_configs(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = self.cluster_configs.iter().chain(&self.broker_configs);
         let all = all.filter(|_| !self.passes_over_dynamic);
@@ -224,10 +229,10 @@ impl Meta {
     }
 }
 
-/// A default that is not there ("" for "not set") is no value.
+/// Returns the synonym for a default value, or `None` if the config has no default.
 pub(super) fn default_synonym(name: &'static str, default: &str) -> Option<Synonym> {
     let value = String::from(default);
-    // "" stands for none, but for the one setting whose default it is.
+    // "" means no default, except for the one config whose default is the empty string.
     let has_default = !default.is_empty() || name == "authorizer.class.name";
     has_default.then_some(Synonym { name, value, source: ConfigSource::Default })
 }
@@ -240,7 +245,8 @@ fn described_other(other: &'static Other, synonyms: Vec<Synonym>) -> Described {
         source: holds.map_or(ConfigSource::Default, |synonym| synonym.source),
         type_id: other.kind as i8,
         read_only: !is_dynamic(other.name),
-        doc: "Has no effect here.",
+        doc: "An Apache Kafka config. See Verdict's configuration reference for whether it has \
+             an effect.",
         synonyms,
     }
 }

@@ -1,69 +1,76 @@
-//! Why a change of the metadata is refused; `error_codes.rs` maps it to Kafka's codes.
+//! Errors of metadata changes. `error_codes.rs` maps them to Kafka error codes.
 
 use alloc::sync::Arc;
 
 use crate::codec::RecordFault;
 
-/// Why a change of the metadata is refused.
+/// The reason why a metadata change was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum MetaError {
-    /// The name breaks Kafka's rules for topic names.
+    /// The name violates Kafka's rules for topic names.
     #[error("Topic name is invalid: {0}")]
     InvalidName(&'static str),
-    /// Metrics could not tell the name from another topic's: `.` and `_` collide.
+    /// The name collides with another topic's in metric names, where `.` and `_` are equivalent.
     #[error("topic name collides with existing topic: {0}")]
     NameCollision(Arc<str>),
-    /// The topic exists, or its creation is being written.
+    /// The topic exists or is being created.
     #[error("topic already exists")]
     TopicExists,
-    /// The name is there more than once in one request.
+    /// The name appears more than once in the request.
     #[error("duplicate topic name")]
     DuplicateInRequest,
-    /// Topics of this name are not created or deleted by clients.
-    #[error("the topic is internal")]
+    /// Clients cannot create or delete this topic, or add partitions to it.
+    #[error("the operation is not allowed on an internal topic")]
     Internal,
-    /// There is no topic of this name, or it is being deleted.
+    /// No topic has this name, or the topic is being deleted.
     #[error("This server does not host this topic-partition.")]
     UnknownTopic,
-    /// There is no topic of this id, or it is being deleted.
-    #[error("there is no topic of this id")]
+    /// No topic has this id, or the topic is being deleted.
+    #[error("unknown topic id")]
     UnknownTopicId,
     /// The number of partitions is neither positive nor -1.
     #[error("number of partitions was set to an invalid non-positive value")]
     InvalidPartitions,
-    /// More partitions than one request may create.
+    /// The request creates too many partitions.
     #[error("Excessively large number of partitions per request.")]
     TooManyPartitions,
-    /// The replication factor is neither -1 nor one this node can give.
-    #[error("replication factor must be 1, or -1 to use the default value")]
+    /// The replication factor is neither -1 nor between 1 and the number of brokers.
+    #[error(
+        "replication factor must be between 1 and the number of brokers, or -1 to use the \
+         default value"
+    )]
     InvalidReplicationFactor,
-    /// A manual assignment that this node cannot give.
+    /// The manual assignment is invalid.
     #[error("The manual partition assignment is invalid: {0}.")]
     InvalidAssignment(&'static str),
-    /// A manual assignment beside a number of partitions or a replication factor.
-    #[error("a manual assignment was given together with counts")]
+    /// The request has both a manual assignment and a partition count or replication factor.
+    #[error(
+        "a manual partition assignment cannot be combined with a partition count or replication \
+         factor"
+    )]
     AssignmentWithCounts,
-    /// A topic setting that is unknown, or whose value is not one of its type.
+    /// A topic config is null, unsupported, or conflicts with another one.
     #[error("invalid value for configuration {name}: {reason}")]
     InvalidConfig {
-        /// The setting.
+        /// The config name.
         name: Arc<str>,
-        /// What is wrong with it.
+        /// The reason why it is invalid.
         reason: &'static str,
     },
-    /// A change of settings that does not go together with what they are; the words are Kafka's.
+    /// An invalid config change, with Kafka's error message.
     #[error("{0}")]
     Config(Arc<str>),
-    /// A number of partitions that is no increase; the words are Kafka's.
+    /// The new partition count is not an increase. Contains Kafka's error message.
     #[error("{0}")]
     PartitionCount(Arc<str>),
-    /// Other assignments than partitions; the words are Kafka's.
+    /// The number of assignments differs from the number of new partitions. Contains Kafka's error
+    /// message.
     #[error("{0}")]
     PartitionAssignment(Arc<str>),
-    /// All producer ids were given out.
-    #[error("there are no producer ids left")]
+    /// All producer ids have been allocated.
+    #[error("producer ids are exhausted")]
     ProducerIdsExhausted,
-    /// A record of the metadata log could not be read.
-    #[error("the metadata log holds a record that cannot be read: {0}")]
+    /// A record of the metadata log could not be decoded.
+    #[error("failed to decode a metadata log record: {0}")]
     Damaged(#[from] RecordFault),
 }

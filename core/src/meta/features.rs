@@ -1,5 +1,5 @@
-//! Features and their levels (`docs/protocol.md` §1.2, KIP-584): what this release supports, and
-//! what a new cluster finalizes. Finalized levels are records of the metadata log.
+//! Feature levels (`docs/protocol.md` §1.2, KIP-584): the ranges that this release supports, and
+//! the levels that a new cluster finalizes. Finalized levels are stored in the metadata log.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,16 +12,16 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The feature that gates consumer groups (KIP-848): 0 or 1.
 pub const GROUP_VERSION: &str = "group.version";
 
-/// A feature that this release knows.
+/// A feature that this release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SupportedFeature {
-    /// Its name.
+    /// The feature name.
     pub name: &'static str,
-    /// The lowest level.
+    /// The minimum supported level.
     pub min: i16,
-    /// The highest level.
+    /// The maximum supported level.
     pub max: i16,
-    /// The level of a new cluster. 0 is not listed among the finalized ones.
+    /// The level of a new cluster. A feature at level 0 is not listed as finalized.
     pub initial: i16,
 }
 
@@ -29,7 +29,7 @@ const fn feature(name: &'static str, min: i16, max: i16, initial: i16) -> Suppor
     SupportedFeature { name, min, max, initial }
 }
 
-/// Every feature, the metadata version first as a metadata log has it.
+/// All supported features. `metadata.version` comes first, as it does in a metadata log.
 pub const SUPPORTED: &[SupportedFeature] = &[
     feature("metadata.version", 7, 33, 33),
     feature("eligible.leader.replicas.version", 0, 1, 1),
@@ -40,14 +40,14 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     feature(TRANSACTION_VERSION, 0, 2, 2),
 ];
 
-/// What ApiVersions tells of features.
+/// The feature information in an ApiVersions response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Features {
-    /// Every feature with its range. ApiVersions below v4 leaves out those whose `min` is 0.
+    /// All features with their ranges. ApiVersions before v4 omits those whose `min` is 0.
     pub supported: &'static [SupportedFeature],
-    /// Finalized levels above 0.
+    /// The finalized levels that are above 0.
     pub finalized: Vec<(Arc<str>, i16)>,
-    /// Offset of the last feature record, so it grows with every change; -1 before the first
+    /// The offset of the last feature record, which increases with every change. -1 until the first
     /// record is persisted.
     pub epoch: Offset,
 }

@@ -1,6 +1,6 @@
-//! The settings of consumer groups (KIP-848): what a group may have of its own, and within which
-//! bounds of the broker (Kafka: `GroupConfig`, `GroupConfigManager`). Those of share and streams
-//! groups, which are not here, are unknown.
+//! Consumer group configs (KIP-848): the values that a group can override, and the bounds that the
+//! broker sets for them (Kafka's `GroupConfig` and `GroupConfigManager`). Configs of share and
+//! streams groups are not supported and are rejected as unknown.
 
 use alloc::format;
 use alloc::string::String;
@@ -17,16 +17,16 @@ use super::{CONFIG_OF_GROUP, Meta, MetaError};
 use crate::config::{BrokerConfig, PROPERTIES};
 use crate::group::OwnSettings;
 
-/// A setting that a group may have of its own. All are whole numbers of milliseconds.
+/// The definition of a group config. All values are integers in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupConfigKey {
-    /// Its name.
+    /// The config name.
     pub name: &'static str,
-    /// The broker's setting, which holds without it.
+    /// The broker config that applies if the group has no override.
     pub broker_synonym: &'static str,
-    /// What the broker lets a group have.
+    /// Returns the range that the broker allows.
     bounds: fn(&BrokerConfig) -> RangeInclusive<i32>,
-    /// What it is for.
+    /// The description.
     pub doc: &'static str,
 }
 
@@ -34,7 +34,7 @@ const ASSIGNMENT_INTERVAL: &str = "consumer.assignment.interval.ms";
 const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 
-/// Every setting of groups, by name.
+/// All group configs, sorted by name.
 pub const GROUP_CONFIGS: [GroupConfigKey; 3] = [
     GroupConfigKey {
         name: ASSIGNMENT_INTERVAL,
@@ -43,7 +43,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 3] = [
             config.group_consumer_min_assignment_interval_ms
                 ..=config.group_consumer_max_assignment_interval_ms
         },
-        doc: "How often the group's assignment is computed at most, in ms.",
+        doc: "Minimum interval between two assignment computations for the group, in ms.",
     },
     GroupConfigKey {
         name: HEARTBEAT_INTERVAL,
@@ -52,7 +52,7 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 3] = [
             config.group_consumer_min_heartbeat_interval_ms
                 ..=config.group_consumer_max_heartbeat_interval_ms
         },
-        doc: "How often a member of the group is to send a heartbeat, in ms.",
+        doc: "Heartbeat interval for members of the group, in ms.",
     },
     GroupConfigKey {
         name: SESSION_TIMEOUT,
@@ -61,15 +61,15 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 3] = [
             config.group_consumer_min_session_timeout_ms
                 ..=config.group_consumer_max_session_timeout_ms
         },
-        doc: "How long a member of the group may be silent, in ms.",
+        doc: "Time without a heartbeat after which a member is removed from the group, in ms.",
     },
 ];
 
 impl Meta {
-    /// The records that change some settings of a group.
+    /// Returns the records that incrementally alter a group's configs.
     ///
     /// # Errors
-    /// When a setting is unknown, or its value is none that the broker allows.
+    /// Fails if a config is unknown or its value is outside the range that the broker allows.
     pub fn plan_alter_group(
         &self,
         broker: &BrokerConfig,
@@ -78,17 +78,17 @@ impl Meta {
     ) -> Result<Vec<Bytes>, MetaError> {
         let mut after = self.group_configs.get(group).cloned().unwrap_or_default();
         for op in ops {
-            // None is a list.
+            // No group config is a list.
             apply(&mut after, op, None)?;
         }
         check(broker, &after)?;
         Ok(config_records(CONFIG_OF_GROUP, group, &after, ops.iter().map(|op| &*op.name)))
     }
 
-    /// The records that give a group these settings and no others.
+    /// Returns the records that replace all config overrides of a group.
     ///
     /// # Errors
-    /// As [`Meta::plan_alter_group`].
+    /// See [`Meta::plan_alter_group`].
     pub fn plan_replace_group(
         &self,
         broker: &BrokerConfig,
@@ -102,12 +102,12 @@ impl Meta {
         Ok(config_records(CONFIG_OF_GROUP, group, &after, touched))
     }
 
-    /// The groups that have settings of their own.
+    /// Returns the groups that have config overrides.
     pub fn groups_with_configs(&self) -> impl Iterator<Item = &Arc<str>> {
         self.group_configs.keys()
     }
 
-    /// What a group has of its own, within what the broker allows now.
+    /// Returns a group's overrides, clamped to the broker's current bounds.
     #[must_use]
     pub fn own_settings(&self, broker: &BrokerConfig, group: &str) -> OwnSettings {
         let own = |name: &str| -> Option<i32> {
@@ -123,7 +123,7 @@ impl Meta {
         }
     }
 
-    /// Every setting of a group, whether it is there or not.
+    /// Describes all configs of a group. The group does not have to exist.
     pub fn describe_group<'a>(&'a self, group: &str) -> impl Iterator<Item = Described> + 'a {
         let own = self.group_configs.get(group);
         GROUP_CONFIGS.iter().map(move |key| self.describe_group_config(own, key))
@@ -137,14 +137,14 @@ impl Meta {
         }
         synonyms.extend(self.synonyms_of_broker(key.broker_synonym));
         let property = PROPERTIES.iter().find(|property| property.name == key.broker_synonym);
-        let property = property.expect("each row names a property of the broker");
+        let property = property.expect("every group config has a broker synonym");
         synonyms.extend(default_synonym(key.broker_synonym, property.default));
         let read_only = false;
         Described { name: key.name, doc: key.doc, read_only, ..described(property, synonyms) }
     }
 }
 
-/// Kafka's checks, with its words: first that all are known, then each value.
+/// Validates group configs with Kafka's order and messages: first the names, then each value.
 fn check(broker: &BrokerConfig, values: &Values) -> Result<(), MetaError> {
     let key_of = |name: &str| GROUP_CONFIGS.iter().find(|key| key.name == name);
     if let Some(name) = values.keys().find(|name| key_of(name).is_none()) {

@@ -1,8 +1,8 @@
-//! The metadata of an Apache Kafka cluster, read record by record from its snapshot and its log, and
-//! written anew for one node.
+//! Reads the metadata of an Apache Kafka cluster from its snapshot and log, and rewrites it for a
+//! single node.
 //!
-//! What this release has no use for but Apache Kafka has (access control lists, quotas, SCRAM users,
-//! delegation tokens) comes along as it was written, so that the way back has it too.
+//! Records for ACLs, quotas, SCRAM credentials and delegation tokens are copied unchanged, so that
+//! they also survive an export back to Kafka.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -20,36 +20,36 @@ use crate::types::{ProducerId, TopicId, TopicName};
 const BEGIN_TRANSACTION: u32 = 23;
 const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;
-/// Registrations, fences and the like of Apache Kafka's nodes: those are gone. What else there is is
-/// kept.
+/// The types of records about the Kafka cluster's own nodes, such as registrations and fencing.
+/// They are dropped, because those nodes no longer exist. Records of other types are kept.
 const OF_ITS_NODES: &[u32] = &[0, 1, 5, 7, 8, 17, 20, 21, 23, 24, 25, 27, 28, 29];
 
-/// A partition, as far as it says whose files are the right ones.
+/// The part of a partition's state that determines which replica to import.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KafkaPartition {
-    /// The nodes that hold it.
+    /// The ids of the replicas.
     pub replicas: Vec<i32>,
-    /// The node that led it last, -1 for none.
+    /// The last leader, or -1 if there is none.
     pub leader: i32,
 }
 
-/// A topic.
+/// A topic of the Kafka cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaTopic {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its partitions by index.
+    /// The partitions by index.
     pub partitions: BTreeMap<i32, KafkaPartition>,
-    /// Its own settings.
+    /// The topic's config overrides.
     pub configs: BTreeMap<Arc<str>, Arc<str>>,
 }
 
-/// A cluster's metadata.
+/// The metadata of an Apache Kafka cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KafkaMetadata {
     topics: BTreeMap<TopicId, KafkaTopic>,
     by_name: BTreeMap<TopicName, TopicId>,
-    /// Settings of brokers and groups, by type, resource and name.
+    /// Broker and group configs, by resource type, resource name and config name.
     configs: BTreeMap<(i8, Arc<str>, Arc<str>), Arc<str>>,
     features: BTreeMap<Arc<str>, i16>,
     next_producer_id: ProducerId,
@@ -57,15 +57,15 @@ pub struct KafkaMetadata {
     node_id: i32,
     kept: Vec<Bytes>,
     unenforced: Unenforced,
-    /// Records of a transaction that has not ended: all of them count, or none.
+    /// The records of an open metadata transaction, which are applied atomically when it ends.
     pending: Option<Vec<Bytes>>,
 }
 
 impl KafkaMetadata {
-    /// Takes the next record.
+    /// Applies the next record.
     ///
     /// # Errors
-    /// When the record cannot be read.
+    /// Fails if the record cannot be decoded.
     pub fn apply(&mut self, record: &Bytes) -> Result<(), RecordFault> {
         match (MetaRecord::decode(record)?, &mut self.pending) {
             (MetaRecord::Other(BEGIN_TRANSACTION), _) => self.pending = Some(Vec::new()),
@@ -145,7 +145,7 @@ impl KafkaMetadata {
         };
     }
 
-    /// `PartitionChangeRecord`: what does not change is left out.
+    /// Applies a `PartitionChangeRecord`, which contains only the fields that change.
     fn change_partition(&mut self, record: &[u8]) -> Result<(), RecordFault> {
         let mut reader = Reader::new(record);
         for _frame in 0..3 {
@@ -160,7 +160,7 @@ impl KafkaMetadata {
         reader.tagged(|tag, mut field| {
             match tag {
                 1 => {
-                    // -2 says that it stays.
+                    // -2 means that the leader is unchanged.
                     let leader = field.i32()?;
                     known.leader = if leader == -2 { known.leader } else { leader };
                 }
@@ -171,32 +171,33 @@ impl KafkaMetadata {
         })
     }
 
-    /// The topics, by id.
+    /// Returns the topics by id.
     #[must_use]
     pub const fn topics(&self) -> &BTreeMap<TopicId, KafkaTopic> {
         &self.topics
     }
 
-    /// The node that registered last.
+    /// Returns the id of the broker that registered last.
     #[must_use]
     pub const fn node_id(&self) -> i32 {
         self.node_id
     }
 
-    /// The cluster's id, as Verdict's own log has it; else empty.
+    /// Returns the cluster id if the log was written by Verdict, and "" otherwise.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
         let key = (CONFIG_OF_BROKER, Arc::from(""), Arc::from(CLUSTER_ID_CONFIG));
         self.configs.get(&key).map_or("", |id| &**id)
     }
 
-    /// What Apache Kafka enforces and this release does not.
+    /// Returns the delegation tokens, which Apache Kafka accepts but this release does not support.
     #[must_use]
     pub const fn unenforced(&self) -> &Unenforced {
         &self.unenforced
     }
 
-    /// A finalized feature that this release does not know at that level, with the level.
+    /// Returns the name and level of a finalized feature that this release does not support, if
+    /// there is one.
     #[must_use]
     pub fn too_new(&self) -> Option<(&str, i16)> {
         let known = |name: &str| SUPPORTED.iter().find(|feature| feature.name == name);
@@ -206,12 +207,14 @@ impl KafkaMetadata {
         self.features.iter().find(too_new).map(|(name, level)| (&**name, *level))
     }
 
-    /// The records of a log that says the same for one node. Its leader epochs begin above `leader_epoch`, the highest that any log has.
+    /// Returns the records of an equivalent metadata log for a single node. `leader_epoch` is the
+    /// highest epoch in any imported log, and the node's epochs start above it.
     #[must_use]
     pub fn records(&self, node_id: i32, cluster_id: &str, leader_epoch: i32) -> Vec<Bytes> {
         let level = self.features.get(SUPPORTED[0].name).copied().unwrap_or(SUPPORTED[0].max);
         let mut records: Vec<MetaRecord> = Vec::new();
-        // The metadata version first, as in every metadata log: it says how to read the rest.
+        // `metadata.version` comes first, as in every metadata log, because it determines how to
+        // read the rest.
         let (first, others): (Vec<_>, Vec<_>) =
             self.features.iter().partition(|(name, _)| ***name == *SUPPORTED[0].name);
         records.extend(
@@ -237,7 +240,8 @@ impl KafkaMetadata {
                 records.push(config(*resource_type, resource, name, value));
             }
         }
-        // The number of a boot that was: the next one leads above every epoch there is.
+        // Register a previous run, so that the next start uses a leader epoch above all imported
+        // ones.
         records.push(MetaRecord::RegisterBroker(RegisterBroker {
             broker_id: node_id,
             incarnation: 0,

@@ -1,12 +1,14 @@
-//! Topics, their ids and settings, features, producer id blocks and boots: an image of the
-//! metadata log (`PartitionId::METADATA`), whose records have Kafka's KRaft schemas.
+//! The metadata image: topics with their ids and configs, features, producer id blocks and broker
+//! registrations. It is built from the metadata log (`PartitionId::METADATA`), whose records use
+//! Kafka's KRaft schemas.
 //!
-//! # Rules
-//! * The image changes only in [`Meta::replay`], record by record, when the record is persisted
-//!   or read at recovery. The planning functions (`plan_…`) return records to append, and keep
-//!   nothing but what is in flight: names being created or deleted, producer ids being reserved.
-//! * The records of one plan are appended in one batch, so that they are persisted together.
-//! * A block of producer ids is handed out once, in the life that planned it.
+//! # Invariants
+//! * The image changes only in [`Meta::replay`], one record at a time, after the record is
+//!   persisted or when it is read during recovery. The planning functions (`plan_…`) return records
+//!   to append. They track only what is in flight: topics being created or deleted, and producer
+//!   ids being reserved.
+//! * The records of one plan are appended in one batch, so that they are persisted atomically.
+//! * A producer id block is handed out once, and only by the broker run that planned it.
 
 mod alter;
 pub(crate) mod assignment;
@@ -61,34 +63,34 @@ pub use self::unenforced::Unenforced;
 pub use self::unlisted::Unlisted;
 pub use crate::ids::IdSource;
 
-/// Producer ids in one block.
+/// The number of producer ids in one block.
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
-/// Kafka's `ConfigResource.Type` of topics.
+/// Kafka's `ConfigResource.Type.TOPIC`.
 const CONFIG_OF_TOPIC: i8 = 2;
-/// Kafka's `ConfigResource.Type` of brokers.
+/// Kafka's `ConfigResource.Type.BROKER`.
 const CONFIG_OF_BROKER: i8 = 4;
-/// Kafka's `ConfigResource.Type` of groups.
+/// Kafka's `ConfigResource.Type.GROUP`.
 const CONFIG_OF_GROUP: i8 = 32;
-/// And of client metrics.
+/// Kafka's `ConfigResource.Type.CLIENT_METRICS`.
 const CONFIG_OF_CLIENT_METRICS: i8 = 16;
 
-/// What the metadata needs of the broker's settings.
+/// The part of the broker configuration that the metadata image needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MetaConfig {
     /// `node.id`.
     pub node_id: i32,
-    /// Host that clients are told to connect to.
+    /// The host advertised to clients.
     pub advertised_host: Arc<str>,
-    /// Port that clients are told to connect to.
+    /// The port advertised to clients.
     pub advertised_port: u16,
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// The level that a new cluster finalizes transaction.version at.
+    /// The level at which a new cluster finalizes `transaction.version`.
     pub transaction_version: i16,
-    /// Names the log directory in registrations and partitions; 0 is none in particular.
+    /// The log directory id for registration and partition records, or 0 if unassigned.
     pub directory_id: u128,
-    /// The broker's settings that differ from their defaults, checked; what is given in hours or
-    /// minutes stands in ms.
+    /// The broker's validated static configs that differ from their defaults. Durations configured
+    /// in hours or minutes are converted to ms.
     pub static_configs: BTreeMap<Arc<str>, Arc<str>>,
 }
 
@@ -106,77 +108,77 @@ impl Default for MetaConfig {
     }
 }
 
-/// A topic of the image.
+/// A topic in the metadata image.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Topic {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// Its partitions are `0..partitions`.
+    /// The number of partitions.
     pub partitions: i32,
-    /// Its own settings; the rest comes from the broker or the defaults.
+    /// The topic's config overrides. Other configs come from the broker or the defaults.
     pub configs: BTreeMap<Arc<str>, Arc<str>>,
 }
 
-/// What a persisted record means to the node.
+/// The effect of a persisted metadata record that the node must act on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MetaChange {
-    /// A topic came to be; its partitions follow.
+    /// A topic was created. Its partition records follow.
     TopicCreated {
-        /// Its id.
+        /// The topic id.
         id: TopicId,
-        /// Its name.
+        /// The topic name.
         name: TopicName,
     },
-    /// A partition came to be: the node creates its log.
+    /// A partition was created. The node must create its log.
     PartitionCreated {
-        /// The partition.
+        /// The partition, by topic id.
         id: PartitionId,
-        /// The same by name.
+        /// The partition, by topic name.
         topic: TopicPartition,
     },
-    /// A topic is gone: the node deletes the logs of partitions `0..partitions`.
+    /// A topic was deleted. The node must delete the logs of partitions `0..partitions`.
     TopicDeleted {
-        /// Its id.
+        /// The topic id.
         id: TopicId,
-        /// Its name.
+        /// The topic name.
         name: TopicName,
-        /// How many partitions it had.
+        /// The number of partitions that the topic had.
         partitions: i32,
     },
-    /// A setting of a topic changed.
+    /// A topic config changed.
     TopicConfigChanged {
-        /// The topic.
+        /// The topic name.
         name: TopicName,
     },
-    /// A dynamic setting of this broker changed.
+    /// A dynamic config that applies to this broker changed.
     BrokerConfigChanged,
-    /// A setting of a group changed.
+    /// A group config changed.
     GroupConfigChanged {
-        /// The group.
+        /// The group id.
         group: Arc<str>,
     },
-    /// A block of producer ids that this life planned may be given out.
+    /// A producer id block that was planned since the last restart is ready for use.
     ProducerIds {
-        /// The first.
+        /// The first id of the block.
         first: ProducerId,
-        /// How many.
+        /// The number of ids in the block.
         count: i64,
     },
     /// A feature was finalized.
     Feature {
-        /// The feature.
+        /// The feature name.
         name: Arc<str>,
-        /// The level, 0 for off.
+        /// The level, or 0 if the feature is disabled.
         level: i16,
     },
-    /// A boot is on record: partitions are led at this epoch from here on.
+    /// A broker registration was persisted. Partitions use this leader epoch from now on.
     Booted {
         /// The leader epoch.
         epoch: i32,
     },
-    /// Nothing the node has to act on.
+    /// The record requires no action.
     Other,
 }
 
@@ -184,19 +186,19 @@ pub enum MetaChange {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Meta {
     config: MetaConfig,
-    /// The nodes of a cluster of several; `None` for a sole node.
+    /// The node ids of the cluster, or `None` for a standalone node.
     nodes: Option<BTreeSet<i32>>,
     ids: IdSource,
     topics: BTreeMap<TopicName, Topic>,
     by_id: BTreeMap<TopicId, TopicName>,
-    /// Dynamic settings of all brokers, and of this one.
+    /// Cluster-wide dynamic broker configs. The next field has the per-broker ones.
     cluster_configs: BTreeMap<Arc<str>, Arc<str>>,
     broker_configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// Whether these are told and no more.
+    /// Whether dynamic broker configs are only reported and not applied.
     passes_over_dynamic: bool,
-    /// Settings of groups, whether those are there or not.
+    /// Group config overrides, including those of groups that do not exist.
     group_configs: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
-    /// Which metrics clients are asked for.
+    /// Client metrics subscriptions (KIP-714).
     subscriptions: Subscriptions,
     access: Access,
     quotas: Quotas,
@@ -206,18 +208,19 @@ pub struct Meta {
     cluster_id: Option<Arc<str>>,
     broker_epoch: i64,
     next_producer_id: ProducerId,
-    /// Topics whose creation is planned and not persisted.
+    /// Topics whose creation is planned but not yet persisted.
     creating: BTreeMap<TopicName, TopicId>,
-    /// Topics whose removal is planned and not persisted.
+    /// Topics whose deletion is planned but not yet persisted.
     deleting: BTreeSet<TopicId>,
-    /// First ids of blocks this life planned, by the id that follows the block.
+    /// Planned producer id blocks that are not yet persisted. Maps a block's exclusive end to its
+    /// first id.
     reserving: BTreeMap<ProducerId, ProducerId>,
-    /// The id that follows the last planned block; never goes back.
+    /// The exclusive end of the last planned block. Never decreases.
     next_planned_producer_id: ProducerId,
     namesakes: Namesakes,
 }
 
-/// Gives something a setting, or takes it away. What has none is not kept.
+/// Sets or removes a config of a resource. A resource with no configs left is removed from the map.
 fn put(
     all: &mut BTreeMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
     of: Arc<str>,
@@ -235,7 +238,7 @@ fn put(
 }
 
 impl Meta {
-    /// The image of an empty log.
+    /// Creates the image of an empty log.
     #[must_use]
     pub const fn new(config: MetaConfig, ids: IdSource) -> Self {
         Self {
@@ -265,11 +268,12 @@ impl Meta {
         }
     }
 
-    /// Takes a persisted record and its offset in the metadata log, in the order of the log.
+    /// Applies a persisted record at the given offset of the metadata log. Records must be applied
+    /// in log order.
     ///
     /// # Errors
-    /// When the record cannot be read. The image is then not that of the log: the node must not
-    /// serve from it.
+    /// Fails if the record cannot be decoded. The image then no longer matches the log, and the
+    /// node must not serve from it.
     pub fn replay(&mut self, offset: Offset, record: &[u8]) -> Result<MetaChange, MetaError> {
         Ok(match MetaRecord::decode(record)? {
             MetaRecord::RegisterBroker(record) => {
@@ -305,7 +309,7 @@ impl Meta {
         })
     }
 
-    /// This node is one of these.
+    /// Sets the node ids of the cluster that this node belongs to.
     pub fn set_nodes(&mut self, nodes: BTreeSet<i32>) {
         self.nodes = Some(nodes);
     }
@@ -318,25 +322,26 @@ impl Meta {
         self.nodes.as_ref().map_or(id == self.config.node_id, |nodes| nodes.contains(&id))
     }
 
-    /// From here on settings that were changed while the broker ran are told, so that they can be
-    /// deleted, and do not hold.
+    /// Stops applying dynamic broker configs. They are still reported, so that an operator can
+    /// delete them.
     pub const fn pass_over_dynamic(&mut self) {
         self.passes_over_dynamic = true;
     }
 
-    /// Who may do what, and logs in by what.
+    /// Returns the ACLs and SCRAM credentials.
     #[must_use]
     pub const fn access(&self) -> &Access {
         &self.access
     }
 
-    /// How much clients may use.
+    /// Returns the client quotas.
     #[must_use]
     pub const fn quotas(&self) -> &Quotas {
         &self.quotas
     }
 
-    /// What Apache Kafka would enforce by this log, and this release does not.
+    /// Returns the delegation tokens, which Apache Kafka would accept but this release does not
+    /// support.
     #[must_use]
     pub const fn unenforced(&self) -> &Unenforced {
         &self.unenforced
@@ -425,8 +430,8 @@ impl Meta {
         })
     }
 
-    /// Only a block that this life planned is handed on: those of older lives, met at recovery,
-    /// may be in use already.
+    /// Hands out a block only if it was planned since the last restart. Blocks that are replayed
+    /// during recovery may already be in use.
     fn replay_producer_ids(&mut self, next: ProducerId) -> MetaChange {
         self.next_producer_id = self.next_producer_id.max(next);
         self.reserving.remove(&next).map_or(MetaChange::Other, |first| MetaChange::ProducerIds {
@@ -435,11 +440,11 @@ impl Meta {
         })
     }
 
-    /// Reserves the next block of producer ids; [`MetaChange::ProducerIds`] hands it out when the
-    /// record is persisted. A plan that could not be written only leaves a gap.
+    /// Reserves the next producer id block. [`MetaChange::ProducerIds`] hands it out once the
+    /// record is persisted. A failed write only leaves a gap in the ids.
     ///
     /// # Errors
-    /// When there are none left.
+    /// Fails if the producer ids are exhausted.
     pub fn plan_producer_ids(&mut self) -> Result<Vec<Bytes>, MetaError> {
         let first = self.next_producer_id.max(self.next_planned_producer_id);
         let next = first.checked_add(PRODUCER_ID_BLOCK).ok_or(MetaError::ProducerIdsExhausted)?;
@@ -450,22 +455,22 @@ impl Meta {
         Ok(vec![self.encode(&record)])
     }
 
-    /// The record that adds an access control entry.
+    /// Returns the record that adds an ACL.
     pub fn plan_acl(&mut self, acl: Acl) -> Bytes {
         AccessRecord::Acl { id: self.ids.next_id().0, acl }.encode()
     }
 
-    /// A record as an Apache Kafka of this cluster's metadata version reads it: whoever goes back
-    /// to one goes back to that.
+    /// Encodes a record for the cluster's metadata version, so that the data can be exported back
+    /// to an Apache Kafka release of that version.
     fn encode(&self, record: &MetaRecord) -> Bytes {
         let level = self.features.get(SUPPORTED[0].name).copied().unwrap_or(SUPPORTED[0].max);
         record.encode_at(level)
     }
 
-    /// Plans the deletion of a topic by name, unless one is planned already.
+    /// Plans the deletion of a topic by name.
     ///
     /// # Errors
-    /// When there is no such topic, or it is internal.
+    /// Fails if the topic does not exist, is already being deleted, or is internal.
     pub fn plan_delete(&mut self, name: &str) -> Result<Vec<Bytes>, MetaError> {
         let topic = self.topics.get(name).ok_or(MetaError::UnknownTopic)?;
         let id = topic.id;
@@ -478,10 +483,10 @@ impl Meta {
         Ok(vec![MetaRecord::RemoveTopic { id }.encode()])
     }
 
-    /// Plans the deletion of a topic by id, unless one is planned already.
+    /// Plans the deletion of a topic by id.
     ///
     /// # Errors
-    /// When there is no such topic, or it is internal.
+    /// Fails if the topic does not exist, is already being deleted, or is internal.
     pub fn plan_delete_by_id(&mut self, id: TopicId) -> Result<Vec<Bytes>, MetaError> {
         let name = self.by_id.get(&id).cloned().ok_or(MetaError::UnknownTopicId)?;
         self.plan_delete(name.as_str()).map_err(|error| match error {
@@ -490,20 +495,20 @@ impl Meta {
         })
     }
 
-    /// The deletion of a topic could not be written: it stays.
+    /// Cancels a planned topic deletion whose record could not be written.
     pub fn deletion_failed(&mut self, id: TopicId) {
         crate::mark!(MetaDeletionFailed);
         self.deleting.remove(&id);
     }
 
-    /// Whether a topic's removal is planned and not yet persisted.
+    /// Returns whether a topic's deletion is planned but not yet persisted.
     #[must_use]
     pub fn is_being_deleted(&self, id: TopicId) -> bool {
         self.deleting.contains(&id)
     }
 
-    /// A planned record could not be written: what it was to change is as it was. True when it
-    /// was a block of producer ids, of which only a gap is left.
+    /// Cancels the plan for a record that could not be written. Returns true if the record was a
+    /// producer id block, which leaves a gap in the ids.
     pub fn append_failed(&mut self, record: &[u8]) -> bool {
         match MetaRecord::decode(record) {
             Ok(MetaRecord::Topic { name, .. }) => self.creation_failed(&name),
@@ -517,7 +522,7 @@ impl Meta {
         false
     }
 
-    /// Every partition of every topic, by id and by name.
+    /// Returns every partition of every topic, by id and by name.
     #[must_use]
     pub fn partitions(&self) -> Vec<(PartitionId, TopicPartition)> {
         let of_topic = |topic: &Topic| {
@@ -530,37 +535,37 @@ impl Meta {
         self.topics.values().flat_map(of_topic).collect()
     }
 
-    /// Whether a partition of that id exists.
+    /// Returns whether the partition exists.
     #[must_use]
     pub fn has_partition(&self, id: PartitionId) -> bool {
         self.topic_by_id(id.topic_id)
             .is_some_and(|topic| (0..topic.partitions).contains(&id.partition))
     }
 
-    /// All topics, by name.
+    /// Returns all topics in name order.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.values()
     }
 
-    /// How many there are.
+    /// Returns the number of topics.
     #[must_use]
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    /// A topic by name.
+    /// Looks up a topic by name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.get(name)
     }
 
-    /// A topic by id.
+    /// Looks up a topic by id.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Topic> {
         self.by_id.get(&id).and_then(|name| self.topics.get(name))
     }
 
-    /// The id of a partition that exists.
+    /// Returns the id of a partition, or `None` if it does not exist.
     #[must_use]
     pub fn partition_id(&self, tp: &TopicPartition) -> Option<PartitionId> {
         let topic = self.topics.get(&tp.topic)?;
@@ -569,19 +574,20 @@ impl Meta {
             .then_some(PartitionId { topic_id: topic.id, partition: tp.partition })
     }
 
-    /// A topic's settings, typed; what the node makes the partition's log settings of.
+    /// Returns a topic's effective config in typed form. The node derives the log config of its
+    /// partitions from it.
     #[must_use]
     pub fn settings(&self, topic: &Topic) -> TopicSettings {
         TopicSettings::read(|config| self.given_value(topic, config))
     }
 
-    /// The record that moves a feature to a level.
+    /// Returns the record that sets a feature level.
     #[must_use]
     pub fn plan_feature(&self, name: &str, level: i16) -> Bytes {
         MetaRecord::FeatureLevel { name: Arc::from(name), level }.encode()
     }
 
-    /// Features as ApiVersions tells of them.
+    /// Returns the supported and finalized features for ApiVersions.
     #[must_use]
     pub fn features(&self) -> Features {
         let finalized = self.features.iter().filter(|(_, level)| **level > 0);
@@ -592,7 +598,7 @@ impl Meta {
         }
     }
 
-    /// The finalized level of a feature, 0 when it is off.
+    /// Returns the finalized level of a feature, or 0 if it is disabled.
     #[must_use]
     pub fn feature_level(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)

@@ -1,18 +1,19 @@
-//! Which topics have the name of one that was deleted: their producers may be older than they are.
+//! Tracks topics that reuse the name of a deleted topic. Their producers may have started on the
+//! deleted topic.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::Meta;
 use crate::types::{Offset, TopicId, TopicName};
 
-/// Names of deleted topics that are remembered; beyond that the oldest are forgotten.
+/// The maximum number of deleted topic names to remember. The oldest are evicted first.
 const NAMES_MAX: usize = 10_000;
 
-/// Deleted names, and the topics that have one of them.
+/// Recently deleted topic names, and the topics that were recreated under such a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Namesakes {
     deleted: BTreeMap<TopicName, Offset>,
-    /// The same by the offset of their removal in the metadata log.
+    /// The deleted names by the offset of their removal record in the metadata log.
     by_age: BTreeMap<Offset, TopicName>,
     successors: BTreeSet<TopicId>,
 }
@@ -42,7 +43,7 @@ impl Namesakes {
 }
 
 impl Meta {
-    /// Whether there was another topic of this one's name before.
+    /// Returns whether the topic reuses the name of a deleted topic.
     #[must_use]
     pub fn is_successor(&self, id: TopicId) -> bool {
         self.namesakes.successors.contains(&id)
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_a_successor_when_its_name_was_deleted_not_long_ago() {
+    fn topic_counts_as_recreated_if_its_name_was_deleted_recently() {
         let mut namesakes = Namesakes::new();
         let name = |n: usize| TopicName::from(alloc::format!("t{n}").as_str());
         let id = |n: usize| TopicId(n as u128);
@@ -64,7 +65,7 @@ mod tests {
             namesakes.deleted(n as Offset, &name(n), id(n + 1));
         }
         namesakes.created(&name(0), id(90_000));
-        assert!(!namesakes.successors.contains(&id(90_000)), "it was forgotten");
+        assert!(!namesakes.successors.contains(&id(90_000)), "the name was evicted");
         namesakes.created(&name(1), id(90_001));
         assert!(namesakes.successors.contains(&id(90_001)));
         namesakes.deleted(90_000, &name(1), id(90_001));

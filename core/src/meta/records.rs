@@ -1,7 +1,8 @@
-//! The records of the metadata log, byte for byte in Kafka's KRaft schemas: a frame of three
-//! unsigned varints (frame version 1, api key, version), then the flexible message.
+//! Metadata log records, byte-compatible with Kafka's KRaft schemas. Each is a frame of three
+//! unsigned varints (frame version 1, API key, version) followed by a flexible message.
 //!
-//! Persisted: never renumber. Records of other api keys are read as [`MetaRecord::Other`].
+//! The API keys are persisted and must never change. Records with other API keys decode as
+//! [`MetaRecord::Other`].
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -29,103 +30,104 @@ const PRODUCER_IDS: u32 = 15;
 /// One record of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MetaRecord {
-    /// A node boots (version 4).
+    /// A broker starts (version 4).
     RegisterBroker(RegisterBroker),
-    /// A topic comes to be (version 0).
+    /// A topic is created (version 0).
     Topic {
-        /// Its name.
+        /// The topic name.
         name: TopicName,
-        /// Its id.
+        /// The topic id.
         id: TopicId,
     },
-    /// A partition of a topic comes to be (version 2).
+    /// A partition is created (version 2).
     Partition(PartitionRecord),
-    /// A setting of a topic or of the broker changes (version 0).
+    /// A config changes (version 0).
     Config {
-        /// Kafka's `ConfigResource.Type`: 2 topic, 4 broker.
+        /// Kafka's `ConfigResource.Type`: 2 topic, 4 broker, 16 client metrics, 32 group.
         resource_type: i8,
-        /// The topic's name, or "" for all brokers.
+        /// The resource name, or "" for the cluster-wide broker default.
         resource: Arc<str>,
-        /// The setting.
+        /// The config name.
         name: Arc<str>,
-        /// Its value; null takes it back to the default.
+        /// The new value. `None` restores the default.
         value: Option<Arc<str>>,
     },
-    /// A topic goes, with its partitions (version 0).
+    /// A topic and its partitions are deleted (version 0).
     RemoveTopic {
-        /// Its id.
+        /// The topic id.
         id: TopicId,
     },
     /// A feature is finalized at a level (version 0).
     FeatureLevel {
-        /// The feature.
+        /// The feature name.
         name: Arc<str>,
-        /// The level, 0 for off.
+        /// The level, or 0 to disable the feature.
         level: i16,
     },
-    /// A block of producer ids is given out (version 0).
+    /// A producer id block is allocated (version 0).
     ProducerIds {
-        /// Whom to.
+        /// The broker that receives the block.
         broker_id: i32,
-        /// Its epoch.
+        /// That broker's epoch.
         broker_epoch: i64,
-        /// The first id that is not given out yet.
+        /// The first id that has not been allocated yet.
         next: ProducerId,
     },
-    /// Who may do what, or logs in by what.
+    /// An ACL or SCRAM credential changes.
     Access(AccessRecord),
-    /// How much somebody may use.
+    /// A client quota changes.
     Quota(QuotaRecord),
-    /// A record this release has no use for, by its api key.
+    /// The API key of a record that this release does not use.
     Other(u32),
 }
 
-/// Kafka's `RegisterBrokerRecord`. Verdict's broker epoch is the number of the boot, from 1.
+/// Kafka's `RegisterBrokerRecord`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RegisterBroker {
-    /// The node's id.
+    /// The node id.
     pub broker_id: i32,
-    /// Identifies the process.
+    /// The unique id of the broker process.
     pub incarnation: u128,
-    /// The number of the boot.
+    /// The broker epoch. In Verdict it counts the broker's starts from 1.
     pub broker_epoch: i64,
-    /// Where clients reach it: name, host, port, security protocol.
+    /// The client endpoints: name, host, port and security protocol.
     pub endpoints: Vec<(Arc<str>, Arc<str>, u16, i16)>,
-    /// Supported features: name, lowest and highest level.
+    /// The supported features: name, minimum level and maximum level.
     pub features: Vec<(Arc<str>, i16, i16)>,
-    /// Whether it is kept from leading; written as false.
+    /// Whether the broker is fenced and so cannot lead. False, except in the registration that an
+    /// import writes.
     pub fenced: bool,
-    /// Its log directories.
+    /// The ids of the broker's log directories.
     pub log_dirs: Vec<u128>,
 }
 
-/// Kafka's `PartitionRecord`, as far as one replica needs it.
+/// The fields of Kafka's `PartitionRecord` that a partition with one replica needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PartitionRecord {
-    /// The topic.
+    /// The topic id.
     pub topic_id: TopicId,
-    /// The partition's index.
+    /// The partition index.
     pub partition: i32,
-    /// The nodes that hold it; the in-sync set is the same.
+    /// The replicas, which are also the ISR.
     pub replicas: Vec<i32>,
-    /// The node that leads it.
+    /// The id of the leader.
     pub leader: i32,
-    /// The leader's epoch when it was created.
+    /// The leader epoch at creation.
     pub leader_epoch: i32,
-    /// One log directory for each replica.
+    /// The log directory id of each replica.
     pub directories: Vec<u128>,
 }
 
 impl MetaRecord {
-    /// Writes the record with its frame, in its newest version. [`MetaRecord::Other`] is never
-    /// written; its frame alone is what comes out.
+    /// Encodes the record with its frame, in the latest version. [`MetaRecord::Other`] is never
+    /// persisted, and encodes to a frame with an empty message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         self.encode_at(i16::MAX)
     }
 
-    /// Writes the record as an Apache Kafka reads it that finalized this level of
-    /// `metadata.version`: an older one does not start on a version that it does not know.
+    /// Encodes the record in the version that Apache Kafka uses at the given `metadata.version`. An
+    /// older Kafka fails to start on a record version that it does not know.
     #[must_use]
     pub fn encode_at(&self, metadata_version: i16) -> Bytes {
         match self {
@@ -139,7 +141,7 @@ impl MetaRecord {
         put_uvarint(&mut out, api_key);
         put_uvarint(&mut out, version);
         match self {
-            // Its tagged section is never empty, so it writes its own.
+            // This record writes its own tagged fields.
             Self::RegisterBroker(record) => {
                 record.encode(&mut out, version);
                 return out.freeze();
@@ -171,7 +173,7 @@ impl MetaRecord {
         out.freeze()
     }
 
-    /// Api key and version; which version belongs to which level is `MetadataVersion`'s word.
+    /// Returns the API key and the record version, as Kafka's `MetadataVersion` selects it.
     fn frame(&self, metadata_version: i16) -> (u32, u32) {
         match self {
             Self::RegisterBroker(_) => match metadata_version {
@@ -191,14 +193,16 @@ impl MetaRecord {
             Self::FeatureLevel { .. } => (FEATURE_LEVEL, 0),
             Self::ProducerIds { .. } => (PRODUCER_IDS, 0),
             Self::Other(api_key) => (*api_key, 0),
-            Self::Access(_) | Self::Quota(_) => unreachable!("it writes its own frame"),
+            Self::Access(_) | Self::Quota(_) => {
+                unreachable!("access and quota records encode their own frame")
+            }
         }
     }
 
-    /// Reads a record with its frame.
+    /// Decodes a record with its frame.
     ///
     /// # Errors
-    /// When the frame or the version is unknown, or the bytes do not hold the record.
+    /// Fails if the frame version or record version is unknown, or the record is malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let mut reader = Reader::new(bytes);
         let frame = reader.uvarint()?;
@@ -283,7 +287,10 @@ impl RegisterBroker {
         put_uuids(&mut field, &self.log_dirs);
         put_uvarint(out, 1);
         put_uvarint(out, 0);
-        put_uvarint(out, u32::try_from(field.len()).expect("a handful of log directories"));
+        put_uvarint(
+            out,
+            u32::try_from(field.len()).expect("a broker has only a few log directories"),
+        );
         out.put_slice(&field);
     }
 
@@ -327,9 +334,9 @@ impl PartitionRecord {
         out.put_i32(self.partition);
         out.put_u128(self.topic_id.0);
         put_ints(out, &self.replicas);
-        put_ints(out, &self.replicas); // all in sync
-        put_ints(out, &[]); // none is being removed
-        put_ints(out, &[]); // none is being added
+        put_ints(out, &self.replicas); // ISR
+        put_ints(out, &[]); // removing replicas
+        put_ints(out, &[]); // adding replicas
         out.put_i32(self.leader);
         out.put_i32(self.leader_epoch);
         out.put_i32(0); // partition epoch
@@ -375,7 +382,7 @@ mod tests {
 
     use super::*;
 
-    /// Records of an Apache Kafka 4.4.0 metadata log.
+    /// Records captured from an Apache Kafka 4.4.0 metadata log.
     #[rustfmt::skip]
     const GOLDEN: &[&str] = &[
         "01000400000001004c74ab9a92f14d7aa3aa8922db2b7b7e000000000000000c020a504c41494e544558540a\
@@ -402,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_own_records_are_read_and_written_back_byte_for_byte() {
+    fn kafka_records_round_trip_byte_for_byte() {
         for hex in GOLDEN {
             let golden = bytes(hex);
             let record = MetaRecord::decode(&golden).unwrap();
@@ -411,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_where_kafka_puts_them() {
+    fn decoded_fields_match_kafka_records() {
         let table = [
             (
                 GOLDEN[3],
@@ -439,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_kafka_is_given_the_versions_that_it_knows() {
+    fn record_version_follows_metadata_version() {
         let broker = MetaRecord::decode(&bytes(GOLDEN[0])).unwrap();
         let partition = MetaRecord::decode(&bytes(GOLDEN[2])).unwrap();
         for (level, of_broker, of_partition) in
@@ -455,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_or_frame_is_refused() {
+    fn newer_record_or_frame_version_is_rejected() {
         for hex in ["010201", "020200", "010303", "010005"] {
             assert!(matches!(MetaRecord::decode(&bytes(hex)), Err(RecordFault::UnknownVersion(_))));
         }
@@ -463,7 +470,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic_the_reader(
+        fn decoding_arbitrary_bytes_does_not_panic(
             head in prop::sample::select(&[0_u8, 2, 3, 4, 9, 12, 15][..]),
             rest in prop::collection::vec(any::<u8>(), 0..120),
         ) {

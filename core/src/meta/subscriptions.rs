@@ -1,5 +1,6 @@
-//! Which metrics clients are asked for (KIP-714): settings by a name of their own. Kept and told, as by an
-//! Apache Kafka without a plug-in that takes such metrics, which asks no client for any.
+//! Client metrics subscriptions (KIP-714), which are named sets of configs. They are only stored
+//! and described. Like an Apache Kafka broker without a telemetry plugin, Verdict does not request
+//! metrics from clients.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -14,34 +15,34 @@ use super::{AlterOp, CONFIG_OF_CLIENT_METRICS, Meta, MetaError, put};
 /// Subscriptions by name.
 pub(super) type Subscriptions = BTreeMap<Arc<str>, Values>;
 
-/// Records, and the settings that a subscription has with them.
+/// The records to append, and the subscription's resulting configs.
 type Plan = (Vec<Bytes>, BTreeMap<Arc<str>, Arc<str>>);
 
 impl Meta {
-    /// The names of all subscriptions.
+    /// Returns the names of all subscriptions.
     pub(crate) fn subscriptions(&self) -> impl Iterator<Item = &Arc<str>> {
         self.subscriptions.keys()
     }
 
-    /// A setting of one, if it was given.
+    /// Returns one config of a subscription, if it is set.
     pub(crate) fn subscription(&self, name: &str, setting: &str) -> Option<&str> {
         self.subscriptions.get(name)?.get(setting).map(|value| &**value)
     }
 
-    /// The records that change some settings of one.
+    /// Plans an incremental change to a subscription's configs.
     pub(crate) fn plan_alter_subscription(
         &self,
         name: &str,
         ops: &[AlterOp],
     ) -> Result<Plan, MetaError> {
         let mut after = self.subscriptions.get(name).cloned().unwrap_or_default();
-        // Apache Kafka adds no words to its lists.
+        // Apache Kafka does not support APPEND or SUBTRACT on these configs.
         ops.iter().try_for_each(|op| apply(&mut after, op, None))?;
         let touched = ops.iter().map(|op| &*op.name);
         Ok((config_records(CONFIG_OF_CLIENT_METRICS, name, &after, touched), after))
     }
 
-    /// The records that give one these settings and no others.
+    /// Plans the replacement of all configs of a subscription.
     pub(crate) fn plan_replace_subscription(
         &self,
         name: &str,

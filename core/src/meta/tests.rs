@@ -1,4 +1,4 @@
-//! What may be created, what a boot writes, and that the image is a replay of the log.
+//! Tests of topic validation, the startup records, and that the image equals a replay of the log.
 
 use alloc::string::{String, ToString};
 
@@ -11,7 +11,7 @@ fn empty() -> Meta {
     Meta::new(MetaConfig::default(), IdSource::new(42))
 }
 
-/// Replays records as if they were persisted at the end of the log.
+/// Appends records to the log and replays them, as if they had been persisted.
 fn persist(meta: &mut Meta, log: &mut Vec<Bytes>, records: Vec<Bytes>) -> Vec<MetaChange> {
     let mut changes = vec![];
     for record in records {
@@ -47,7 +47,7 @@ fn code(result: Result<TopicPlan, MetaError>) -> ErrorCode {
 }
 
 #[test]
-fn the_first_boot_writes_features_and_the_cluster_id_later_ones_only_themselves() {
+fn only_first_start_writes_features_and_cluster_id() {
     let (mut meta, mut log) = booted();
     assert_eq!(log.len(), 8);
     let cluster_id = meta.cluster_id().unwrap().to_string();
@@ -61,7 +61,7 @@ fn the_first_boot_writes_features_and_the_cluster_id_later_ones_only_themselves(
 }
 
 #[test]
-fn features_are_those_of_a_cluster_formatted_by_kafka_4_4() {
+fn initial_features_match_kafka_4_4() {
     let (meta, _) = booted();
     let features = meta.features();
     assert_eq!(features.epoch, 5);
@@ -80,7 +80,7 @@ fn features_are_those_of_a_cluster_formatted_by_kafka_4_4() {
 }
 
 #[test]
-fn a_cluster_may_begin_at_transaction_version_0() {
+fn cluster_can_start_at_transaction_version_0() {
     let config = MetaConfig { transaction_version: 0, ..MetaConfig::default() };
     let (mut meta, mut log) = (Meta::new(config, IdSource::new(1)), vec![]);
     let boot = meta.plan_boot();
@@ -89,7 +89,7 @@ fn a_cluster_may_begin_at_transaction_version_0() {
 }
 
 #[test]
-fn a_topic_exists_when_its_records_are_persisted() {
+fn topic_exists_once_its_records_are_persisted() {
     let (mut meta, mut log) = booted();
     let spec = TopicSpec { partitions: 2, ..TopicSpec::named("in") };
     let plan = meta.plan_create(&spec, false).unwrap();
@@ -110,7 +110,7 @@ fn a_topic_exists_when_its_records_are_persisted() {
 }
 
 #[test]
-fn names_are_checked_as_kafka_does() {
+fn topic_names_are_validated_like_kafka() {
     use ErrorCode::{InvalidRequest, InvalidTopicException, None as Ok, TopicAlreadyExists};
     let (mut meta, mut log) = booted();
     create(&mut meta, &mut log, &TopicSpec::named("a.b"));
@@ -137,7 +137,7 @@ fn names_are_checked_as_kafka_does() {
 }
 
 #[test]
-fn counts_and_assignments_are_checked_as_kafka_does() {
+fn counts_and_assignments_are_validated_like_kafka() {
     use ErrorCode::{
         InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor, InvalidRequest,
         None as Ok, PolicyViolation,
@@ -172,7 +172,7 @@ fn counts_and_assignments_are_checked_as_kafka_does() {
 }
 
 #[test]
-fn settings_are_checked_and_typed() {
+fn topic_configs_are_validated_and_parsed() {
     let (mut meta, mut log) = booted();
     let with = |configs: &[(&str, Option<&str>)]| TopicSpec {
         configs: configs.iter().map(|(n, v)| (String::from(*n), v.map(String::from))).collect(),
@@ -202,7 +202,7 @@ fn settings_are_checked_and_typed() {
 }
 
 #[test]
-fn a_topic_without_a_value_takes_the_brokers_and_then_the_default() {
+fn topic_config_falls_back_to_broker_config_then_default() {
     let static_configs = [("message.max.bytes", "777"), ("log.message.timestamp.type", "nonsense")];
     let static_configs =
         static_configs.map(|(name, value)| (Arc::from(name), Arc::from(value))).into();
@@ -215,7 +215,7 @@ fn a_topic_without_a_value_takes_the_brokers_and_then_the_default() {
 }
 
 #[test]
-fn a_planned_topic_is_not_planned_again_until_its_creation_failed() {
+fn planned_topic_name_is_reserved_until_creation_fails() {
     let (mut meta, _) = booted();
     let spec = TopicSpec::named("a.b");
     let plan = meta.plan_create(&spec, false).unwrap();
@@ -228,17 +228,20 @@ fn a_planned_topic_is_not_planned_again_until_its_creation_failed() {
 }
 
 #[test]
-fn validating_leaves_no_trace() {
+fn validate_only_leaves_the_image_unchanged() {
     let (mut meta, _) = booted();
     let before = meta.clone();
     let plan = meta.plan_create(&TopicSpec::named("t"), true).unwrap();
-    assert!(plan.records.is_empty() && !plan.id.is_zero(), "an id is told, of no topic");
+    assert!(
+        plan.records.is_empty() && !plan.id.is_zero(),
+        "validate-only returns an id and no records"
+    );
     meta.ids = before.ids.clone();
     assert_eq!(meta, before);
 }
 
 #[test]
-fn a_name_that_is_twice_in_a_request_is_refused_twice() {
+fn duplicate_name_in_request_rejects_both_entries() {
     let (mut meta, _) = booted();
     let specs = ["a", "b", "a"].map(TopicSpec::named);
     let codes: Vec<_> = meta.plan_create_all(&specs, false).into_iter().map(code).collect();
@@ -247,12 +250,16 @@ fn a_name_that_is_twice_in_a_request_is_refused_twice() {
 }
 
 #[test]
-fn a_recreated_topic_has_another_id_and_none_of_the_old_settings() {
+fn recreated_topic_has_new_id_and_no_old_configs() {
     let (mut meta, mut log) = booted();
     let configs = vec![(String::from("retention.ms"), Some(String::from("5")))];
     let old = create(&mut meta, &mut log, &TopicSpec { configs, ..TopicSpec::named("t") });
     let removal = meta.plan_delete("t").unwrap();
-    assert_eq!(meta.plan_delete("t"), Err(MetaError::UnknownTopic), "it is being deleted");
+    assert_eq!(
+        meta.plan_delete("t"),
+        Err(MetaError::UnknownTopic),
+        "the topic is already being deleted"
+    );
     let changes = persist(&mut meta, &mut log, removal);
     let name = TopicName::from("t");
     assert_eq!(changes, [MetaChange::TopicDeleted { id: old, name, partitions: 1 }]);
@@ -263,7 +270,7 @@ fn a_recreated_topic_has_another_id_and_none_of_the_old_settings() {
 }
 
 #[test]
-fn a_deletion_that_could_not_be_written_may_be_tried_again() {
+fn failed_deletion_can_be_retried() {
     let (mut meta, mut log) = booted();
     let id = create(&mut meta, &mut log, &TopicSpec::named("t"));
     meta.plan_delete_by_id(id).unwrap();
@@ -272,7 +279,7 @@ fn a_deletion_that_could_not_be_written_may_be_tried_again() {
 }
 
 #[test]
-fn internal_topics_are_created_as_kafka_does_and_never_deleted() {
+fn internal_topics_match_kafka_and_cannot_be_deleted() {
     let (mut meta, mut log) = booted();
     let spec = meta.transaction_state_spec(50, 104_857_600);
     create(&mut meta, &mut log, &spec);
@@ -288,7 +295,7 @@ fn internal_topics_are_created_as_kafka_does_and_never_deleted() {
 }
 
 #[test]
-fn blocks_of_producer_ids_are_handed_out_when_persisted_and_only_in_their_life_p32() {
+fn producer_id_blocks_are_not_reused_after_restart_p32() {
     let (mut meta, mut log) = booted();
     let block = |first| [MetaChange::ProducerIds { first, count: 1_000 }];
     let first = meta.plan_producer_ids().unwrap();
@@ -301,7 +308,7 @@ fn blocks_of_producer_ids_are_handed_out_when_persisted_and_only_in_their_life_p
 }
 
 #[test]
-fn a_damaged_record_is_an_error() {
+fn corrupt_record_is_an_error() {
     let (mut meta, _) = booted();
     assert!(matches!(meta.replay(9, &[1, 2, 0, 9]), Err(MetaError::Damaged(_))));
 }
@@ -326,7 +333,8 @@ fn step() -> impl Strategy<Value = (Step, bool)> {
     (step, any::<bool>())
 }
 
-/// The image without what is in flight or drawn: what a replay of the log has to give.
+/// Returns the image without its in-flight state and id generator. A replay of the log must produce
+/// the same.
 fn image(meta: &Meta) -> Meta {
     Meta {
         ids: IdSource::new(0),
@@ -340,7 +348,7 @@ fn image(meta: &Meta) -> Meta {
 
 proptest! {
     #[test]
-    fn the_image_is_a_replay_of_the_log_and_no_id_is_given_twice(
+    fn image_equals_log_replay_and_ids_are_unique(
         steps in prop::collection::vec(step(), 1..60),
     ) {
         let (mut meta, mut log) = booted();
@@ -378,7 +386,7 @@ proptest! {
                 meta.creation_failed(&TopicName::from(name.to_string().as_str()));
             } else if let Step::Delete(name) = step {
                 let id = meta.topic(&name.to_string()).map(|topic| topic.id);
-                meta.deletion_failed(id.expect("a planned deletion is of a topic"));
+                meta.deletion_failed(id.expect("a planned deletion refers to an existing topic"));
             }
             prop_assert_eq!(image(&meta), image(&reload(&log)));
         }

@@ -1,5 +1,5 @@
-//! What Apache Kafka's metadata says of delegation tokens. This release enforces none of it,
-//! and counts it so that people are told.
+//! Tracks the delegation tokens in metadata imported from Apache Kafka. This release does not
+//! support them, and counts them so that it can warn the operator.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -10,7 +10,7 @@ use crate::codec::{Reader, RecordFault};
 const DELEGATION_TOKEN: u32 = 10;
 const REMOVE_DELEGATION_TOKEN: u32 = 26;
 
-/// Rules and tokens that are kept and not enforced.
+/// Delegation tokens that are preserved in the metadata but not supported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Unenforced {
     tokens: BTreeSet<String>,
@@ -21,10 +21,10 @@ impl Unenforced {
         Self { tokens: BTreeSet::new() }
     }
 
-    /// Takes a record; those of other kinds change nothing.
+    /// Applies a record. Records of other types are ignored.
     ///
     /// # Errors
-    /// When a record of these kinds cannot be read.
+    /// Fails if a delegation token record cannot be decoded.
     pub fn replay(&mut self, record: &[u8]) -> Result<(), RecordFault> {
         let mut reader = Reader::new(record);
         reader.uvarint()?;
@@ -46,7 +46,7 @@ impl Unenforced {
         Ok(())
     }
 
-    /// Whether there is nothing of the kind.
+    /// Returns whether there are no delegation tokens.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -76,18 +76,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_back_does_not_count() {
+    fn removed_token_is_not_counted() {
         let time = "0000000000000001";
         let token = format!("010a00 02 61 02 62 01 {time} {time} {time} 03 6964 00");
         let mut kept = Unenforced::default();
-        kept.replay(&bytes(&token)).expect("a token");
+        kept.replay(&bytes(&token)).expect("valid token record");
         assert_eq!(kept.to_string(), "1 delegation tokens");
-        kept.replay(&bytes("011a00 03 6964 00")).expect("its removal");
+        kept.replay(&bytes("011a00 03 6964 00")).expect("valid removal record");
         assert!(kept.is_empty());
     }
 
     #[test]
-    fn cut_records_are_errors() {
+    fn truncated_records_are_errors() {
         for kind in ["0a", "1a"] {
             let cut = bytes(&format!("01{kind}00 05"));
             assert!(Unenforced::default().replay(&cut).is_err(), "{kind}");

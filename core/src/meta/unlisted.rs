@@ -1,5 +1,5 @@
-//! Settings of the broker that stand in no table, since part of their name is free: those of one
-//! listener, `listener.name.NAME.…`, and of one mechanism there.
+//! Broker configs that are in no table because their names have a variable part: the per-listener
+//! configs (`listener.name.NAME.…`) and their per-mechanism variants.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -7,21 +7,22 @@ use alloc::sync::Arc;
 use super::{ConfigSource, Meta};
 use crate::config::{OTHERS, OtherKind, PROPERTIES, Property, of_listener, other_of};
 
-/// Such a setting, as it was given.
+/// A configured broker config whose name is in no table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unlisted<'a> {
-    /// Its whole name.
+    /// The full name, including prefixes.
     pub name: &'a str,
-    /// The value that holds.
+    /// The effective value.
     pub value: &'a str,
-    /// Where that comes from.
+    /// The source of the effective value.
     pub source: ConfigSource,
-    /// Kafka's number of its type: that of the general setting.
+    /// The `ConfigDef.Type` id of the unprefixed config.
     pub type_id: i8,
 }
 
 impl Meta {
-    /// Those of this broker, or only what all of them were given while they ran.
+    /// Describes the prefixed configs of this broker. If `cluster_defaults_only` is true, describes
+    /// only the dynamic cluster-wide defaults.
     pub fn describe_unlisted(&self, of_all: bool) -> impl Iterator<Item = Unlisted<'_>> {
         let layers = [
             (ConfigSource::StaticBroker, &self.config.static_configs),
@@ -33,7 +34,7 @@ impl Meta {
             if of_all && source != ConfigSource::DynamicDefaultBroker {
                 continue;
             }
-            // The stronger source comes later, and takes the place of the weaker.
+            // Sources with higher precedence come later and overwrite earlier ones.
             let named = values.iter().filter(|(name, _)| is_unlisted(name));
             holding.extend(named.map(|(name, value)| (&**name, (value, source))));
         }
@@ -51,7 +52,8 @@ fn is_unlisted(name: &str) -> bool {
         && OTHERS.iter().all(|known| known.name != name)
 }
 
-/// What nobody knows may be a secret.
+/// Returns the type of the unprefixed config. An unknown config is treated as a password, because
+/// it may be sensitive.
 fn type_id(name: &str) -> i8 {
     let own = of_listener(name);
     let known = PROPERTIES.iter().find(|known| Some(known.name) == own).map(Property::type_id);
@@ -64,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listeners_setting_has_the_type_of_the_general_one() {
+    fn listener_config_has_the_type_of_the_unprefixed_config() {
         for (name, kind) in [
             ("listener.name.inside.ssl.keystore.location", OtherKind::Text),
             ("listener.name.inside.ssl.keystore.password", OtherKind::Password),

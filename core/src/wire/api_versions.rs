@@ -1,5 +1,5 @@
-//! ApiVersions v0 to v5. The generated reader ends at v4; v5 adds the cluster and node a client
-//! means to reach (KIP-1242).
+//! The ApiVersions request, v0 to v5. The generated decoder supports up to v4, and v5 adds the
+//! cluster and node that the client intends to reach (KIP-1242).
 
 use bytes::{Bytes, BytesMut};
 use kacrab_protocol::primitives::{read_i32, write_i32};

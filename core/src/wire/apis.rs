@@ -1,19 +1,19 @@
-//! Which APIs are served, in which versions (`docs/protocol.md` §1.1).
+//! The supported APIs and their version ranges (`docs/protocol.md` §1.1).
 
 use super::shape;
 
-/// One served API.
+/// A supported API and its version range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApiRange {
-    /// The API's key.
+    /// The API key.
     pub key: i16,
-    /// The API's name, as Kafka writes it.
+    /// Kafka's name for the API.
     pub name: &'static str,
-    /// The first version that ApiVersions announces.
+    /// The lowest version that ApiVersions advertises.
     pub advertised_min: i16,
-    /// The first version that is served.
+    /// The lowest supported version.
     pub min: i16,
-    /// The last version that is announced and served.
+    /// The highest version that is advertised and supported.
     pub max: i16,
 }
 
@@ -21,11 +21,11 @@ const fn api(key: i16, name: &'static str, min: i16, max: i16) -> ApiRange {
     ApiRange { key, name, advertised_min: min, min, max }
 }
 
-/// Everything that is served, by key: what [`Request`](super::Request) can hold, in the versions
-/// of Apache Kafka 4.4.0.
+/// All supported APIs, sorted by key. They are the variants of [`Request`](super::Request), with
+/// the version ranges of Apache Kafka 4.4.0.
 ///
-/// Produce is announced from 0 although 0 to 2 close the connection (KAFKA-18659: librdkafka
-/// before 2.8 derives other features from it).
+/// Produce is advertised from v0, although v0 to v2 close the connection, because librdkafka before
+/// 2.8 infers other features from that range (KAFKA-18659).
 pub const APIS: &[ApiRange] = &[
     ApiRange { advertised_min: 0, ..api(PRODUCE, "Produce", 3, 13) },
     api(FETCH, "Fetch", 4, 18),
@@ -85,27 +85,28 @@ pub const APIS: &[ApiRange] = &[
 
 pub(super) const PRODUCE: i16 = 0;
 pub(super) const FETCH: i16 = 1;
-/// The key of ApiVersions.
+/// The API key of ApiVersions.
 pub const API_VERSIONS: i16 = 18;
 pub(super) const INIT_PRODUCER_ID: i16 = 22;
 pub(super) const TXN_OFFSET_COMMIT: i16 = 28;
 
-/// InitProducerId's unstable version (KIP-939), served with `unstable.api.versions.enable`.
+/// The unstable version of InitProducerId (KIP-939), which requires `unstable.api.versions.enable`.
 pub const INIT_PRODUCER_ID_UNSTABLE_MAX: i16 = 6;
 
-/// The range of an API; `None` when it is not served.
+/// Returns the version range of an API, or `None` if it is not supported.
 #[must_use]
 pub fn api_range(key: i16) -> Option<&'static ApiRange> {
     APIS.iter().find(|api| api.key == key)
 }
 
-/// Whether a message of that version has compact types and tagged fields (KIP-482).
+/// Returns whether this version uses compact types and tagged fields (KIP-482).
 pub(super) fn is_flexible(key: i16, version: i16) -> bool {
     shape::flexible_from(key).is_some_and(|first| version >= first)
 }
 
-/// Whether a response header has tagged fields. ApiVersions' never has: a client must be able to
-/// read the answer before it knows the server (KIP-511).
+/// Returns whether the response header has tagged fields. An ApiVersions response header never
+/// does, because the client must be able to read it before it knows the broker's versions
+/// (KIP-511).
 pub(super) fn has_tagged_response_header(key: i16, version: i16) -> bool {
     key != API_VERSIONS && is_flexible(key, version)
 }

@@ -1,4 +1,4 @@
-//! The client's side: for tests, the simulator's raw clients and benches.
+//! The client side of the protocol, for tests, the simulator's raw clients and benchmarks.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated as kafka;
@@ -14,14 +14,14 @@ use super::{
     WireError, shape,
 };
 
-/// One request as a frame, size first. A null client id is written as such.
+/// Encodes a request as a size-prefixed frame. A `None` client id is written as null.
 ///
 /// [`Request::ApiVersionsUnsupported`] is written as a header without a body.
 ///
 /// # Errors
 ///
-/// The request holds something its version cannot say, or a record set that screening refused
-/// (send such a one with [`encode_produce`]).
+/// Fails if the request has a field that this version cannot represent, or a record set that failed
+/// validation. Use [`encode_produce`] to send invalid record sets.
 pub fn encode_request(
     request: &Request,
     version: i16,
@@ -38,11 +38,11 @@ pub fn encode_request(
     })
 }
 
-/// A Produce with whatever record sets, also bad ones.
+/// Encodes a Produce request with arbitrary record sets, including invalid ones.
 ///
 /// # Errors
 ///
-/// The request holds something its version cannot say.
+/// Fails if the request has a field that this version cannot represent.
 pub fn encode_produce(
     data: &kafka::ProduceRequestData,
     version: i16,
@@ -102,7 +102,7 @@ fn write_body(
                     data.write(out, version.min(delete_groups::GENERATED))
                 }
                 Request::ApiVersions(data) => data.write(out, version),
-                // Produce has its own way; the other has no body.
+                // Produce is encoded by `encode_produce`, and the other has no body.
                 Request::Produce(_) | Request::ApiVersionsUnsupported => Ok(()),
             }
         };
@@ -110,13 +110,13 @@ fn write_body(
     generated_messages!(write)
 }
 
-/// Reads an answer, given without its size: its correlation id and itself.
+/// Decodes a response frame without its size prefix. Returns the correlation id and the response.
 ///
-/// The answer to an ApiVersions of a version beyond the served ones is read in v0 form.
+/// The response to an unsupported version of ApiVersions is decoded as v0.
 ///
 /// # Errors
 ///
-/// The frame is no answer to such a request.
+/// Fails if the frame is not a valid response for this API and version.
 pub fn decode_response(
     api_key: i16,
     version: i16,
@@ -124,8 +124,9 @@ pub fn decode_response(
 ) -> Result<(i32, Response), WireError> {
     let api = api_range(api_key).ok_or(WireError::UnknownApi { api_key })?;
     let mut body = frame;
-    let correlation_id =
-        body.try_get_i32().map_err(|_| WireError::BadHeader("ends before the correlation id"))?;
+    let correlation_id = body
+        .try_get_i32()
+        .map_err(|_| WireError::BadHeader("truncated before the correlation id"))?;
     let unsupported = api_key == API_VERSIONS && !(api.min..=api.max).contains(&version);
     if unsupported {
         let response = read_body(api_key, 0, body)?;

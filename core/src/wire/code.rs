@@ -1,4 +1,4 @@
-//! The error in an answer.
+//! Extracts and names the error code of a response.
 
 use alloc::format;
 use alloc::string::String;
@@ -7,8 +7,8 @@ use kacrab_protocol::generated::ErrorCode;
 
 use super::Response;
 
-/// The one error code that decides about an answer to a request for one thing; the first that is
-/// not 0. An answer without any is 0.
+/// Returns the first non-zero error code in a response, or 0 if there is none. Intended for
+/// requests about a single topic, partition or key. Returns 0 for APIs that it does not cover.
 #[must_use]
 pub fn code_of(response: &Response) -> i16 {
     match response {
@@ -88,7 +88,7 @@ fn first(mut codes: impl Iterator<Item = i16>) -> i16 {
     codes.find(|&code| code != 0).unwrap_or(0)
 }
 
-/// Kafka's name of an error code, such as `NOT_COORDINATOR`.
+/// Returns Kafka's name for an error code, such as `NOT_COORDINATOR`.
 #[must_use]
 pub fn code_name(code: i16) -> String {
     let mut name = String::new();
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_called_what_kafka_calls_them() {
+    fn error_code_names_match_kafka() {
         assert_eq!(code_name(16), "NOT_COORDINATOR");
         assert_eq!(code_name(45), "OUT_OF_ORDER_SEQUENCE_NUMBER");
     }

@@ -1,4 +1,4 @@
-//! The server's reading side.
+//! Decodes requests on the broker side.
 
 use bytes::Bytes;
 use kacrab_protocol::generated as kafka;
@@ -12,7 +12,7 @@ use super::{
     WireError, shape,
 };
 
-/// One request with its header.
+/// A decoded request and its header.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decoded {
     /// The header.
@@ -21,13 +21,13 @@ pub struct Decoded {
     pub request: Request,
 }
 
-/// Reads one frame, given without its size. Bytes after the body are ignored, as Kafka does.
+/// Decodes a frame without its size prefix. As in Kafka, trailing bytes after the body are ignored.
 ///
-/// Strings and record sets of the request are slices of the frame.
+/// The request's strings and record sets are slices of the frame.
 ///
 /// # Errors
 ///
-/// Why the connection is to be closed without an answer (`docs/protocol.md` §1.4).
+/// On any error the connection must be closed without a response (`docs/protocol.md` §1.4).
 pub fn decode_request(frame: Bytes, limits: &Limits) -> Result<Decoded, WireError> {
     if frame.len() > limits.max_request_bytes as usize {
         let size = i32::try_from(frame.len()).unwrap_or(i32::MAX);
@@ -72,7 +72,7 @@ fn decode_body(
                 ApiKey::TxnOffsetCommit => {
                     TxnOffsetCommitRequest::read(&mut body, version).map(Request::TxnOffsetCommit)
                 }
-                // v3 differs in its answer only.
+                // v3 changes only the response.
                 ApiKey::DeleteGroups => {
                     kafka::DeleteGroupsRequestData::read(&mut body, version.min(delete_groups::GENERATED))
                         .map(Request::DeleteGroups)

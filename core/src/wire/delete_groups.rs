@@ -1,4 +1,4 @@
-//! The answer to DeleteGroups, v0 to v3: v3 adds messages, which the generated schema lacks.
+//! The DeleteGroups response, v0 to v3. v3 adds error messages, which the generated schema lacks.
 
 use alloc::vec::Vec;
 
@@ -16,7 +16,7 @@ use kacrab_protocol::tagged::{read_tagged_fields, write_tagged_fields};
 
 use super::{DeleteGroupsResponse, DeletedGroup};
 
-/// The last version of the generated messages.
+/// The highest version that the generated messages support.
 pub(super) const GENERATED: i16 = 2;
 
 const FLEXIBLE: i16 = 2;

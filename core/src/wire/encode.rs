@@ -1,4 +1,4 @@
-//! The server's writing side.
+//! Encodes responses on the broker side.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -12,14 +12,15 @@ use super::frame::{SIZE_BYTES, write_frame};
 use super::messages::generated_messages;
 use super::{Response, WireError};
 
-/// Appends an answer to `out` as one frame, size first, in the version of its request.
+/// Appends a response to `out` as a size-prefixed frame, in the version of its request.
 ///
-/// The record bytes of a Fetch are copied once, into place.
+/// The record bytes of a Fetch response are copied once, directly into `out`.
 ///
 /// # Errors
 ///
-/// The answer holds something its version cannot say, or is longer than a frame can be, or some of
-/// it is in files ([`Response::read_files`]): a bug of ours. `out` is as it was.
+/// Fails if the response has a field that this version cannot represent, exceeds the maximum frame
+/// size, or still refers to file regions (see [`Response::read_files`]). Each of these is a bug in
+/// the broker. On error, `out` is unchanged.
 pub fn encode_response(
     version: i16,
     correlation_id: i32,
@@ -27,31 +28,33 @@ pub fn encode_response(
     out: &mut BytesMut,
 ) -> Result<(), WireError> {
     if !response.files().is_empty() {
-        return Err(WireError::NotSendable("some of its records are in files"));
+        return Err(WireError::NotSendable(
+            "the response refers to file regions that have not been read",
+        ));
     }
     encode(version, correlation_id, response, out, &mut Shared::nothing())
 }
 
-/// Record bytes from this size on are shared rather than copied.
+/// Record buffers of at least this size are shared instead of copied.
 const SHARED_BYTES_MIN: usize = 4096;
 
-/// A frame in pieces.
+/// A response frame as a sequence of buffers.
 #[derive(Debug, Default)]
 pub struct FrameParts {
-    /// They go out one after the other, with what is in files between them.
+    /// The buffers in send order. File regions are sent between them.
     pub parts: Vec<Bytes>,
-    /// For each of [`FetchResponse::files`](super::FetchResponse::files), in order: how many bytes
-    /// of `parts` go before it.
+    /// For each entry of [`FetchResponse::files`](super::FetchResponse::files), in order, the
+    /// number of bytes of `parts` that precede it.
     pub files_at: Vec<usize>,
 }
 
-/// As [`encode_response`], in pieces that go out one after the other: the batches of a Fetch are
-/// shared, or stay in files; what lies between them is written to `out`, which was empty, and split
-/// off it.
+/// Like [`encode_response`], but returns the frame as a sequence of buffers. The batches of a Fetch
+/// response are shared or left in their files. The bytes between them are written to `out`, which
+/// must be empty, and then split off.
 ///
 /// # Errors
 ///
-/// As [`encode_response`], but for the files.
+/// See [`encode_response`]. File regions are not an error here.
 pub fn encode_response_parts(
     version: i16,
     correlation_id: i32,
@@ -99,7 +102,7 @@ fn encode(
         .and_then(|size| i32::try_from(size).ok())
     else {
         out.truncate(start);
-        return Err(WireError::NotSendable("the frame is longer than 2 GiB"));
+        return Err(WireError::NotSendable("the frame exceeds 2 GiB"));
     };
     out[start..start + SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
     Ok(())
@@ -129,10 +132,11 @@ fn write_body(
     generated_messages!(write)
 }
 
-/// ApiVersions v5 answers are laid out as v4, the last that the generated writer knows.
+/// The highest ApiVersions version that the generated encoder supports. A v5 response has the same
+/// layout.
 pub(super) const LAST_GENERATED: i16 = 4;
 
-/// Before v4 a client may choke on a feature whose smallest version is 0, so those are left out
+/// Omits features whose minimum version is 0 before v4, because older clients may fail on them
 /// (KAFKA-17011).
 fn for_version(data: &ApiVersionsResponseData, version: i16) -> Cow<'_, ApiVersionsResponseData> {
     if version >= 4 || data.supported_features.iter().all(|feature| feature.min_version != 0) {

@@ -1,75 +1,79 @@
-//! Why a connection is closed without an answer (`docs/protocol.md` §1.4).
+//! Protocol errors that close the connection without a response (`docs/protocol.md` §1.4).
 
 use kacrab_protocol::ProtocolError;
 use thiserror::Error;
 
 use super::shape::ShapeFault;
 
-/// What is wrong with a frame, or with a message that cannot be put into one. Each names its
-/// culprit; a driver that gets one from decoding logs it and closes the connection.
+/// An invalid frame, or a message that cannot be encoded. If decoding returns one, the driver logs
+/// it and closes the connection.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum WireError {
-    /// The size in front of a frame is negative, zero or above the limit.
-    #[error("frame size {size} is not in 1..={max} (socket.request.max.bytes)")]
+    /// The size prefix of a frame is negative, zero or above the limit.
+    #[error("invalid frame size {size}: must be between 1 and {max} (socket.request.max.bytes)")]
     FrameSize {
-        /// What the frame claims.
+        /// The declared size.
         size: i32,
         /// The limit, in bytes.
         max: u32,
     },
-    /// The header ends early or holds something that is no header.
-    #[error("request header: {0}")]
+    /// The header is truncated or malformed.
+    #[error("invalid message header: {0}")]
     BadHeader(&'static str),
-    /// No API that this listener serves.
-    #[error("api key {api_key} is not served here")]
+    /// The API key is not supported.
+    #[error("unsupported API key {api_key}")]
     UnknownApi {
-        /// The key.
+        /// The API key.
         api_key: i16,
     },
-    /// An API that is served, in a version that is not.
-    #[error("api key {api_key} version {version} is not in {min}..={max}")]
+    /// The API is supported, but not in this version.
+    #[error(
+        "unsupported version {version} of API key {api_key}; supported versions are {min} to \
+         {max}"
+    )]
     UnsupportedVersion {
-        /// The key.
+        /// The API key.
         api_key: i16,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
-        /// The first version served.
+        /// The lowest supported version.
         min: i16,
-        /// The last version served.
+        /// The highest supported version.
         max: i16,
     },
-    /// The body is not shaped as its schema says.
-    #[error("api key {api_key} version {version}: {fault}")]
+    /// The body does not match its schema.
+    #[error("malformed message for API key {api_key} version {version}: {fault}")]
     BadShape {
-        /// The key.
+        /// The API key.
         api_key: i16,
-        /// The version.
+        /// The API version.
         version: i16,
-        /// What differs.
+        /// The mismatch.
         fault: ShapeFault,
     },
-    /// The body cannot be read.
-    #[error("api key {api_key} version {version}: body: {source}")]
+    /// The body cannot be decoded.
+    #[error("failed to decode message for API key {api_key} version {version}: {source}")]
     BadBody {
-        /// The key.
+        /// The API key.
         api_key: i16,
-        /// The version.
+        /// The API version.
         version: i16,
-        /// What the reader says.
+        /// The decoder's error.
         source: ProtocolError,
     },
-    /// A message of ours does not fit the version it is to be written in: a bug of ours.
-    #[error("api key {api_key} version {version}: cannot encode: {source}")]
+    /// An outgoing message cannot be represented in the requested version. This is a bug in the
+    /// caller.
+    #[error("failed to encode message for API key {api_key} version {version}: {source}")]
     Unencodable {
-        /// The key.
+        /// The API key.
         api_key: i16,
-        /// The version.
+        /// The API version.
         version: i16,
-        /// What the writer says.
+        /// The encoder's error.
         source: ProtocolError,
     },
-    /// A message of ours that has no bytes: a refused record set, or a frame beyond 2 GiB.
-    #[error("cannot encode: {0}")]
+    /// An outgoing message has no wire form, such as a rejected record set or a frame over 2 GiB.
+    #[error("failed to encode message: {0}")]
     NotSendable(&'static str),
 }

@@ -1,7 +1,7 @@
-//! Each request's own way to say that it failed as a whole (`docs/protocol.md` §1.4, last rows).
+//! Builds the response that fails a whole request (`docs/protocol.md` §1.4, last rows).
 //!
-//! Kafka's `AbstractRequest.getErrorResponse`: the code stands at the top where the answer has a
-//! place for it, and beside every topic, partition or key that was asked for where it has not.
+//! This follows Kafka's `AbstractRequest.getErrorResponse`. The error code goes in the top-level
+//! field if the response has one, and otherwise on every requested topic, partition or key.
 
 mod admin;
 mod clients;
@@ -19,8 +19,8 @@ use super::{
     TxnOffsetCommitResponse, TxnOffsetCommitTopicResult,
 };
 
-/// The answer that fails a request as a whole; `None` when its protocol has none (Produce with
-/// acks=0), and the connection is to be closed or left silent.
+/// Returns the response that fails a whole request. Returns `None` if the request has no response
+/// (Produce with acks=0). The caller then closes the connection or sends nothing.
 #[must_use]
 pub fn error_response(request: &Request, version: i16, error: ErrorCode) -> Option<Response> {
     let code = error.code();
@@ -76,7 +76,7 @@ pub fn error_response(request: &Request, version: i16, error: ErrorCode) -> Opti
     })
 }
 
-/// The answers that carry the code beside each item and are built by a plain map.
+/// Builds the error responses that simply repeat the code for each requested item.
 fn per_item(request: &Request, version: i16, code: i16) -> Option<Response> {
     Some(match request {
         Request::Metadata(request) => Response::Metadata(metadata(request, version, code)),
@@ -103,14 +103,14 @@ fn per_item(request: &Request, version: i16, code: i16) -> Option<Response> {
     })
 }
 
-/// Kafka's own words for a code.
+/// Returns Kafka's default message for an error code.
 fn message(error: ErrorCode) -> KafkaString {
     KafkaString::from(error.to_string())
 }
 
 fn api_versions(code: i16) -> kafka::ApiVersionsResponseData {
     let mut data = kafka::ApiVersionsResponseData::default().with_error_code(code);
-    // KIP-511: the one thing a client must learn to try again.
+    // KIP-511: return the supported ApiVersions range, so that the client can retry.
     if code == ErrorCode::UnsupportedVersion.code() {
         data.api_keys = super::APIS
             .iter()
@@ -153,10 +153,10 @@ fn fetch(request: &kafka::FetchRequestData, version: i16, code: i16) -> FetchRes
     let mut response = FetchResponse::default();
     response.data.error_code = code;
     if version >= 7 {
-        // The session stays the client's: it takes the code at the top as the session's.
+        // Echo the session id, because the client attributes the top-level error to that session.
         response.data.session_id = request.session_id;
     }
-    // From v13 on the code at the top says it all.
+    // From v13 on, only the top-level error code is set.
     if version < 13 {
         response.data.responses = request
             .topics
@@ -219,18 +219,18 @@ fn add_partitions(
     version: i16,
     code: i16,
 ) -> kafka::AddPartitionsToTxnResponseData {
-    use kafka::add_partitions_to_txn_response as answer;
+    use kafka::add_partitions_to_txn_response as response;
     let data = kafka::AddPartitionsToTxnResponseData::default();
     if version >= 4 {
         return data.with_error_code(code);
     }
     let partition = |index: &i32| {
-        answer::AddPartitionsToTxnPartitionResult::default()
+        response::AddPartitionsToTxnPartitionResult::default()
             .with_partition_index(*index)
             .with_partition_error_code(code)
     };
     let topics = request.v3_and_below_topics.iter().map(|topic| {
-        answer::AddPartitionsToTxnTopicResult::default()
+        response::AddPartitionsToTxnTopicResult::default()
             .with_name(topic.name.clone())
             .with_results_by_partition(topic.partitions.iter().map(partition).collect())
     });
@@ -290,15 +290,15 @@ fn delete_records(
     request: &kafka::DeleteRecordsRequestData,
     code: i16,
 ) -> kafka::DeleteRecordsResponseData {
-    use kafka::delete_records_response as answer;
+    use kafka::delete_records_response as response;
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|p| {
-            answer::DeleteRecordsPartitionResult::default()
+            response::DeleteRecordsPartitionResult::default()
                 .with_partition_index(p.partition_index)
                 .with_low_watermark(-1)
                 .with_error_code(code)
         });
-        answer::DeleteRecordsTopicResult::default()
+        response::DeleteRecordsTopicResult::default()
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });
@@ -309,14 +309,14 @@ fn offset_commit(
     request: &kafka::OffsetCommitRequestData,
     code: i16,
 ) -> kafka::OffsetCommitResponseData {
-    use kafka::offset_commit_response as answer;
+    use kafka::offset_commit_response as response;
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|p| {
-            answer::OffsetCommitResponsePartition::default()
+            response::OffsetCommitResponsePartition::default()
                 .with_partition_index(p.partition_index)
                 .with_error_code(code)
         });
-        answer::OffsetCommitResponseTopic::default()
+        response::OffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic.topic_id)
             .with_partitions(partitions.collect())
@@ -329,29 +329,29 @@ fn offset_fetch(
     version: i16,
     code: i16,
 ) -> kafka::OffsetFetchResponseData {
-    use kafka::offset_fetch_response as answer;
+    use kafka::offset_fetch_response as response;
     let data = kafka::OffsetFetchResponseData::default();
     match version {
         8.. => {
             let groups = request.groups.iter().map(|group| {
-                answer::OffsetFetchResponseGroup::default()
+                response::OffsetFetchResponseGroup::default()
                     .with_group_id(group.group_id.clone())
                     .with_error_code(code)
             });
             data.with_groups(groups.collect())
         }
         2.. => data.with_error_code(code),
-        // v1 has no code at the top.
+        // v1 has no top-level error code.
         _ => {
             let topics = request.topics.iter().flatten().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|index| {
-                    answer::OffsetFetchResponsePartition::default()
+                    response::OffsetFetchResponsePartition::default()
                         .with_partition_index(*index)
                         .with_committed_offset(-1)
                         .with_metadata(Some(KafkaString::default()))
                         .with_error_code(code)
                 });
-                answer::OffsetFetchResponseTopic::default()
+                response::OffsetFetchResponseTopic::default()
                     .with_name(topic.name.clone())
                     .with_partitions(partitions.collect())
             });
@@ -364,19 +364,19 @@ fn write_txn_markers(
     request: &kafka::WriteTxnMarkersRequestData,
     code: i16,
 ) -> kafka::WriteTxnMarkersResponseData {
-    use kafka::write_txn_markers_response as answer;
+    use kafka::write_txn_markers_response as response;
     let markers = request.markers.iter().map(|marker| {
         let topics = marker.topics.iter().map(|topic| {
             let partitions = topic.partition_indexes.iter().map(|index| {
-                answer::WritableTxnMarkerPartitionResult::default()
+                response::WritableTxnMarkerPartitionResult::default()
                     .with_partition_index(*index)
                     .with_error_code(code)
             });
-            answer::WritableTxnMarkerTopicResult::default()
+            response::WritableTxnMarkerTopicResult::default()
                 .with_name(topic.name.clone())
                 .with_partitions(partitions.collect())
         });
-        answer::WritableTxnMarkerResult::default()
+        response::WritableTxnMarkerResult::default()
             .with_producer_id(marker.producer_id)
             .with_topics(topics.collect())
     });
@@ -387,16 +387,16 @@ fn list_offsets(
     request: &kafka::ListOffsetsRequestData,
     code: i16,
 ) -> kafka::ListOffsetsResponseData {
-    use kafka::list_offsets_response as answer;
+    use kafka::list_offsets_response as response;
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|p| {
-            answer::ListOffsetsPartitionResponse::default()
+            response::ListOffsetsPartitionResponse::default()
                 .with_partition_index(p.partition_index)
                 .with_error_code(code)
                 .with_timestamp(-1)
                 .with_offset(-1)
         });
-        answer::ListOffsetsTopicResponse::default()
+        response::ListOffsetsTopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });
@@ -407,12 +407,14 @@ fn describe_producers(
     request: &kafka::DescribeProducersRequestData,
     code: i16,
 ) -> kafka::DescribeProducersResponseData {
-    use kafka::describe_producers_response as answer;
+    use kafka::describe_producers_response as response;
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partition_indexes.iter().map(|index| {
-            answer::PartitionResponse::default().with_partition_index(*index).with_error_code(code)
+            response::PartitionResponse::default()
+                .with_partition_index(*index)
+                .with_error_code(code)
         });
-        answer::TopicResponse::default()
+        response::TopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });

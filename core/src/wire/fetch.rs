@@ -1,8 +1,8 @@
-//! The Fetch answer: written with the shared record bytes put straight into place.
+//! Encodes the Fetch response without extra copies of the record bytes.
 //!
-//! The generated writer wants a partition's records as one piece of bytes, which would copy them
-//! twice. This one writes the same bytes (a test compares the two) from the parts, or leaves out
-//! what is worth sharing, or in files, and says where it belongs.
+//! The generated encoder needs a partition's records as one contiguous buffer, which would copy
+//! them twice. This encoder produces the same bytes (a test compares the two) from separate
+//! buffers. It can also skip large buffers and file regions, and record where they belong.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -26,31 +26,31 @@ use crate::file::FileRun;
 
 const FLEXIBLE: i16 = 12;
 
-/// Record bytes that are not copied.
+/// The record bytes that the encoder skips instead of copying.
 pub(super) struct Shared<'a> {
-    /// Shorter ones are copied.
+    /// Buffers shorter than this are copied.
     pub(super) min_bytes: usize,
-    /// Where each belongs in what was written, ascending.
+    /// The skipped buffers with their positions in the written bytes, in ascending order.
     pub(super) parts: Vec<(usize, Bytes)>,
-    /// Bytes of those.
+    /// The total size of `parts`.
     pub(super) left_out: usize,
-    /// What is in files, as far as it was not passed yet ([`FetchResponse::files`]).
+    /// The file regions that have not been reached yet ([`FetchResponse::files`]).
     pub(super) files: &'a [(usize, FileRun)],
-    /// How many bytes that are not in files go before each that was passed.
+    /// For each file region reached, the number of in-memory bytes that precede it.
     pub(super) files_at: Vec<usize>,
-    /// Bytes of those files.
+    /// The total size of the file regions reached.
     pub(super) in_files: usize,
-    /// Partitions that were passed.
+    /// The number of partitions encoded so far.
     partitions: usize,
 }
 
 impl<'a> Shared<'a> {
-    /// Everything is copied.
+    /// Creates a state that copies everything.
     pub(super) const fn nothing() -> Self {
         Self::from_size(usize::MAX, &[])
     }
 
-    /// What is shorter than this is copied, but for what is in files.
+    /// Creates a state that copies buffers shorter than `min_bytes`. File regions are never copied.
     pub(super) const fn from_size(min_bytes: usize, files: &'a [(usize, FileRun)]) -> Self {
         Self {
             min_bytes,
@@ -63,7 +63,7 @@ impl<'a> Shared<'a> {
         }
     }
 
-    /// Passes a partition; how many of its bytes are in a file.
+    /// Advances to the next partition and returns the size of its file region, or 0 if it has none.
     fn next_in_file(&mut self) -> usize {
         let number = self.partitions;
         self.partitions += 1;
@@ -78,10 +78,10 @@ impl<'a> Shared<'a> {
 }
 
 impl FetchResponse {
-    /// Room for the frame's size and header, and for a partition's longer length of records.
+    /// Extra space for the frame's size and header, and for each partition's records length field.
     const SLACK_BYTES: usize = 16;
 
-    /// An upper bound of the frame's bytes, so that writing it never moves what was written.
+    /// Returns an upper bound on the bytes to write, so that the buffer is never reallocated.
     pub(super) fn frame_bytes_at_most(&self, version: i16, shared: &Shared<'_>) -> Result<usize> {
         let mut total = self.data.encoded_len(version)?.saturating_add(Self::SLACK_BYTES);
         for partition in self.records.iter().flatten() {
@@ -125,7 +125,8 @@ impl FetchResponse {
         Ok(())
     }
 
-    /// The client's side: moves each partition's records beside the message.
+    /// Converts a decoded response on the client side by moving each partition's records out of the
+    /// message.
     pub(super) fn from_generated(mut data: FetchResponseData) -> Self {
         let mut take = |partition: &mut PartitionData| match partition.records.take() {
             Some(records) if !records.is_empty() => vec![records],
@@ -194,11 +195,11 @@ fn write_partition(
     if version >= FLEXIBLE { write_partition_tags(out, version, partition) } else { Ok(()) }
 }
 
-/// An empty record set has length 0, as Kafka's answers have; null is never written.
+/// Writes a partition's record set. As in Kafka, an empty set has length 0 and is never null.
 fn write_records(out: &mut BytesMut, version: i16, parts: &[Bytes], shared: &mut Shared<'_>) {
     let in_file = shared.next_in_file();
     let bytes = parts.iter().map(Bytes::len).fold(in_file, usize::saturating_add);
-    // More than fits a frame is refused when its size is written.
+    // An oversized frame is rejected later, when the frame size is written.
     if version >= FLEXIBLE {
         write_unsigned_varint(out, u32::try_from(bytes.saturating_add(1)).unwrap_or(u32::MAX));
     } else {

@@ -1,4 +1,5 @@
-//! Frames: a signed 32-bit size, then that many bytes (`docs/protocol.md` §1.4).
+//! Framing and request headers. A frame is a signed 32-bit size followed by that many bytes
+//! (`docs/protocol.md` §1.4).
 
 use alloc::sync::Arc;
 
@@ -7,15 +8,16 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::apis::{API_VERSIONS, api_range, is_flexible};
 use super::{Limits, WireError};
 
-/// Bytes of the size in front of a frame.
+/// The length of a frame's size prefix.
 pub const SIZE_BYTES: usize = 4;
 
-/// Takes the first frame off what has arrived, without its size; `None` when it is not complete.
-/// The size is judged as soon as its four bytes are there.
+/// Removes the first frame from the receive buffer and returns it without its size prefix, or
+/// returns `None` if it is incomplete. The size is validated as soon as its four bytes have
+/// arrived.
 ///
 /// # Errors
 ///
-/// [`WireError::FrameSize`]: the connection is to be closed.
+/// On [`WireError::FrameSize`] the connection must be closed.
 pub fn split_frame(arrived: &mut BytesMut, limits: &Limits) -> Result<Option<Bytes>, WireError> {
     let Some(head) = arrived.first_chunk::<SIZE_BYTES>() else { return Ok(None) };
     let size = i32::from_be_bytes(*head);
@@ -30,7 +32,7 @@ pub fn split_frame(arrived: &mut BytesMut, limits: &Limits) -> Result<Option<Byt
     Ok(Some(arrived.split_to(bytes).freeze()))
 }
 
-/// Writes a frame: room for the size, what `body` writes, then the size.
+/// Writes a frame: reserves the size prefix, calls `body`, then fills in the size.
 pub(super) fn write_frame(
     out: &mut BytesMut,
     body: impl FnOnce(&mut BytesMut) -> Result<(), WireError>,
@@ -39,7 +41,7 @@ pub(super) fn write_frame(
     out.put_i32(0);
     let written = body(out).and_then(|()| {
         i32::try_from(out.len() - start - SIZE_BYTES)
-            .map_err(|_| WireError::NotSendable("the frame is longer than 2 GiB"))
+            .map_err(|_| WireError::NotSendable("the frame exceeds 2 GiB"))
     });
     match written {
         Ok(size) => {
@@ -47,35 +49,35 @@ pub(super) fn write_frame(
             Ok(())
         }
         Err(error) => {
-            // Half a frame must never reach a socket.
+            // A partial frame must never reach a socket.
             out.truncate(start);
             Err(error)
         }
     }
 }
 
-/// The head of a request.
+/// The header of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// Which API.
+    /// The API key.
     pub api_key: i16,
-    /// In which version.
+    /// The API version.
     pub version: i16,
-    /// Comes back in the answer.
+    /// The id that the response echoes.
     pub correlation_id: i32,
-    /// The client's id; "" when it was null.
+    /// The client id, or "" if it was null.
     pub client_id: Arc<str>,
 }
 
-/// How a header ends: what of its body can be read.
+/// Whether the body that follows a header can be decoded.
 pub(super) enum HeaderKind {
-    /// The version is served: the body follows.
+    /// The version is supported, and the body follows.
     Served,
-    /// ApiVersions in a version that is not: the body is not to be read (KIP-511).
+    /// An unsupported version of ApiVersions. The body must not be read (KIP-511).
     ApiVersionsUnsupported,
 }
 
-/// Reads a header (v1, or v2 in flexible versions) and judges key and version.
+/// Reads a header (v1, or v2 for flexible versions) and validates the API key and version.
 pub(super) fn read_header(
     frame: &mut Bytes,
     limits: &Limits,
@@ -100,13 +102,13 @@ pub(super) fn read_header(
     Ok((RequestHeader { api_key, version, correlation_id, client_id }, kind))
 }
 
-/// The client id keeps its two-byte length in every header version.
+/// Reads the client id, which has a two-byte length in every header version.
 fn read_client_id(frame: &mut Bytes) -> Result<Arc<str>, WireError> {
     let length =
-        frame.try_get_i16().map_err(|_| WireError::BadHeader("ends before the client id"))?;
+        frame.try_get_i16().map_err(|_| WireError::BadHeader("truncated before the client id"))?;
     let Ok(length) = usize::try_from(length) else { return Ok(Arc::from("")) };
     if length > frame.len() {
-        return Err(WireError::BadHeader("ends inside the client id"));
+        return Err(WireError::BadHeader("truncated inside the client id"));
     }
     let id = frame.split_to(length);
     let id = core::str::from_utf8(&id)
@@ -114,14 +116,14 @@ fn read_client_id(frame: &mut Bytes) -> Result<Arc<str>, WireError> {
     Ok(Arc::from(id))
 }
 
-/// Skips the tagged fields of a header; none is known.
+/// Skips the tagged fields of a header. None are defined.
 pub(super) fn skip_tagged(frame: &mut Bytes) -> Result<(), WireError> {
     let count = read_varint(frame)?;
     for _ in 0..count {
         let _tag = read_varint(frame)?;
         let size = read_varint(frame)? as usize;
         if size > frame.len() {
-            return Err(WireError::BadHeader("ends inside a tagged field"));
+            return Err(WireError::BadHeader("truncated inside a tagged field"));
         }
         frame.advance(size);
     }
@@ -130,5 +132,5 @@ pub(super) fn skip_tagged(frame: &mut Bytes) -> Result<(), WireError> {
 
 fn read_varint(frame: &mut Bytes) -> Result<u32, WireError> {
     kacrab_protocol::primitives::read_unsigned_varint(frame)
-        .map_err(|_| WireError::BadHeader("a tagged field without a proper length"))
+        .map_err(|_| WireError::BadHeader("invalid varint in the tagged fields"))
 }

@@ -1,7 +1,8 @@
-//! Bodies of the fuzz targets (`core/fuzz/`), compiled with every build and run by a test.
+//! The bodies of the fuzz targets (`core/fuzz/`). They are compiled in every build and run by a
+//! test.
 //!
-//! Each takes arbitrary bytes and must return: no panic, no allocation beyond the input's
-//! measure. Where a message was read, writing and reading it again must give the same message.
+//! Each takes arbitrary bytes and must not panic or allocate out of proportion to the input. A
+//! message that decodes must survive a round trip.
 
 use bytes::{Bytes, BytesMut};
 
@@ -10,14 +11,14 @@ use super::{
 };
 use crate::batch::{ScreenLimits, Screened, screen};
 
-/// A frame of a client, as the broker reads it.
+/// Decodes arbitrary bytes as a request frame.
 pub fn decode_any_request(data: &[u8]) {
     let limits = Limits::default();
     let mut arrived = BytesMut::from(data);
-    // The size is rarely right in random bytes, so the frame is also read without one.
+    // Random bytes rarely start with a valid size, so also decode them without a size prefix.
     let _ = split_frame(&mut arrived, &limits);
     let Ok(decoded) = decode_request(Bytes::copy_from_slice(data), &limits) else { return };
-    // A refused record set and a request without a body have no second form.
+    // A rejected record set and a request without a body cannot make a round trip.
     let comparable =
         !matches!(decoded.request, Request::Produce(_) | Request::ApiVersionsUnsupported);
     let header = &decoded.header;
@@ -25,13 +26,13 @@ pub fn decode_any_request(data: &[u8]) {
     let again = client::encode_request(&decoded.request, header.version, header.correlation_id, id);
     if let (true, Ok(mut frame)) = (comparable, again) {
         let frame = frame.split_off(SIZE_BYTES);
-        let read = decode_request(frame, &limits).expect("what was written can be read");
-        assert_eq!(read, decoded, "a request changes when it is written and read again");
+        let read = decode_request(frame, &limits).expect("an encoded request must decode");
+        assert_eq!(read, decoded, "the request changed in a round trip");
     }
 }
 
-/// An answer of a broker, as our client side reads it. The first byte picks the API, the second
-/// the version.
+/// Decodes arbitrary bytes as a response. The first byte selects the API and the second the
+/// version.
 pub fn decode_any_response(data: &[u8]) {
     let [api, version, rest @ ..] = data else { return };
     let api = &APIS[usize::from(*api) % APIS.len()];
@@ -45,10 +46,10 @@ pub fn decode_any_response(data: &[u8]) {
     let _ = encode_response(version, correlation_id, &response, &mut out);
 }
 
-/// A record set as it comes in a Produce. What passes is kept as it came.
+/// Validates arbitrary bytes as a Produce record set. A valid batch must be returned unchanged.
 pub fn screen_any_records(data: &[u8]) {
     let records = Bytes::copy_from_slice(data);
     if let Screened::Batch(batch) = screen(Some(records.clone()), 9, &ScreenLimits::default()) {
-        assert_eq!(batch.bytes(), &records, "screening keeps a batch as it came");
+        assert_eq!(batch.bytes(), &records, "validation must not modify a batch");
     }
 }

@@ -1,21 +1,21 @@
-//! What one frame may cost.
+//! Resource limits for decoding one frame.
 
 use super::apis::{ApiRange, INIT_PRODUCER_ID, INIT_PRODUCER_ID_UNSTABLE_MAX};
 use crate::batch::ScreenLimits;
 use crate::config::BrokerConfig;
 
-/// The limits of decoding. Strings and arrays need none of their own: they are slices of a frame
-/// that has arrived.
+/// The limits for decoding requests. Strings and byte arrays need no separate limit, because they
+/// are slices of a frame that has already been received.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Largest frame, in bytes after its size field (`socket.request.max.bytes`).
+    /// The maximum frame size in bytes, excluding the size prefix (`socket.request.max.bytes`).
     pub max_request_bytes: u32,
-    /// Most array elements and tagged fields in one message: an element of one byte on the wire
-    /// becomes a struct of a hundred in memory.
+    /// The maximum number of array elements and tagged fields in one message. An element of one
+    /// byte on the wire can become a struct of a hundred bytes in memory.
     pub max_elements: usize,
-    /// What screening a record set may cost.
+    /// The limits for validating a record set.
     pub screen: ScreenLimits,
-    /// Whether versions under development are served (`unstable.api.versions.enable`).
+    /// Whether unstable API versions are enabled (`unstable.api.versions.enable`).
     pub unstable_versions: bool,
 }
 
@@ -25,7 +25,7 @@ impl Limits {
     /// The default of [`Self::max_elements`].
     pub const MAX_ELEMENTS: usize = 1 << 20;
 
-    /// The last version of an API that is served under these limits.
+    /// Returns the highest version of an API that is enabled under these limits.
     #[must_use]
     pub fn last_version(&self, api: &ApiRange) -> i16 {
         if self.unstable_versions && api.key == INIT_PRODUCER_ID {
@@ -48,7 +48,8 @@ impl Default for Limits {
 }
 
 impl From<&BrokerConfig> for Limits {
-    /// The broker's limits; those that Kafka has no property for stay at their defaults.
+    /// Takes the limits from the broker configuration. Those without a Kafka property keep their
+    /// defaults.
     fn from(config: &BrokerConfig) -> Self {
         Self {
             max_request_bytes: config.socket_request_max_bytes.unsigned_abs(),

@@ -1,10 +1,11 @@
-//! The list of messages that are the generated ones in every version, and what follows from it.
+//! The list of APIs that use the generated message types in every version, and the code derived
+//! from it.
 
 use kacrab_protocol::generated::ApiKey;
 
 use super::{Request, Response};
 
-/// Calls a macro with one line per API whose request and response are both generated.
+/// Invokes a macro with one line for each API whose request and response types are both generated.
 macro_rules! generated_messages {
     ($then:ident) => {
         $then! {
@@ -65,7 +66,7 @@ pub(super) use generated_messages;
 macro_rules! api_keys {
     ($($name:ident $request:ident $response:ident,)*) => {
         impl Request {
-            /// The API this asks for.
+            /// Returns the API key of this request.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {
@@ -80,7 +81,7 @@ macro_rules! api_keys {
         }
 
         impl Response {
-            /// The API this answers.
+            /// Returns the API key of this response.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {

@@ -1,4 +1,4 @@
-//! Produce: the generated message, with its record sets screened.
+//! Converts between the generated Produce request and one with validated record sets.
 
 use bytes::Bytes;
 use kacrab_protocol::KafkaString;
@@ -8,15 +8,16 @@ use super::{ProduceRequest, ProduceTopic, WireError};
 use crate::batch::{ScreenLimits, Screened, screen};
 use crate::types::TopicName;
 
-/// Whether a record set is a small part of its frame. It is a slice of it, and what is kept of it
-/// in the log's cache would keep the whole frame in memory, uncounted: such a set is copied.
+/// Returns whether a record set should be copied because it is a small part of its frame. The set
+/// is a slice of the frame, so caching it in the log would keep the whole frame in memory without
+/// accounting for it.
 const fn pins_too_much(records: &Bytes, frame_bytes: usize) -> bool {
     records.len() < frame_bytes / 2
 }
 
 impl ProduceRequest {
-    /// Screens every record set: CRC and structure are checked here, in the connection's task.
-    /// `frame_bytes` is what the request takes as a whole.
+    /// Validates the CRC and structure of every record set. This runs in the connection task.
+    /// `frame_bytes` is the size of the whole request.
     pub(super) fn screened(
         data: ProduceRequestData,
         version: i16,
@@ -51,7 +52,7 @@ impl ProduceRequest {
         }
     }
 
-    /// The message a client sends for this.
+    /// Converts this request to the generated message that a client sends.
     pub(super) fn to_generated(&self) -> Result<ProduceRequestData, WireError> {
         let mut data = ProduceRequestData::default()
             .with_transactional_id(self.transactional_id.clone())
@@ -66,7 +67,9 @@ impl ProduceRequest {
                     Screened::Batch(batch) => Some(batch.bytes().clone()),
                     Screened::Empty => None,
                     Screened::Fault(_) => {
-                        return Err(WireError::NotSendable("a refused record set has no bytes"));
+                        return Err(WireError::NotSendable(
+                            "a rejected record set cannot be encoded",
+                        ));
                     }
                 };
                 topic_data
@@ -84,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_record_set_does_not_pin_its_frame() {
+    fn small_record_set_does_not_pin_its_frame() {
         let frame = Bytes::from(alloc::vec![0_u8; 1_000]);
         assert!(pins_too_much(&frame.slice(..499), frame.len()));
         assert!(!pins_too_much(&frame.slice(..500), frame.len()));

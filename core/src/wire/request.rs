@@ -1,4 +1,4 @@
-//! The requests that are served, typed.
+//! The types of the supported requests.
 
 use alloc::vec::Vec;
 
@@ -8,14 +8,14 @@ use kacrab_protocol::generated as kafka;
 use crate::batch::Screened;
 use crate::types::{Offset, ProducerEpoch, ProducerId, TopicId, TopicName};
 
-/// One decoded request. Messages without record batches are the generated ones; the rest, and
-/// those whose newest version the generated schemas lack, are ours.
+/// A decoded request. Most variants hold a generated message type. The exceptions are requests with
+/// record batches, and those whose latest version the generated schemas lack.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Request {
-    /// ApiVersions in a version we know.
+    /// A supported version of ApiVersions.
     ApiVersions(ApiVersionsRequest),
-    /// ApiVersions in a version we do not know: answered in v0 form (KIP-511).
+    /// An unsupported version of ApiVersions, which gets a v0 response (KIP-511).
     ApiVersionsUnsupported,
     /// Metadata.
     Metadata(kafka::MetadataRequestData),
@@ -29,7 +29,7 @@ pub enum Request {
     InitProducerId(kafka::InitProducerIdRequestData),
     /// FindCoordinator.
     FindCoordinator(kafka::FindCoordinatorRequestData),
-    /// AddPartitionsToTxn, of clients (v0 to v3) and of brokers (v4 and v5).
+    /// AddPartitionsToTxn, from clients (v0 to v3) or brokers (v4 and v5).
     AddPartitionsToTxn(kafka::AddPartitionsToTxnRequestData),
     /// AddOffsetsToTxn.
     AddOffsetsToTxn(kafka::AddOffsetsToTxnRequestData),
@@ -49,7 +49,7 @@ pub enum Request {
     Heartbeat(kafka::HeartbeatRequestData),
     /// LeaveGroup.
     LeaveGroup(kafka::LeaveGroupRequestData),
-    /// DescribeGroups, of classic groups.
+    /// DescribeGroups, for classic groups.
     DescribeGroups(kafka::DescribeGroupsRequestData),
     /// ConsumerGroupHeartbeat.
     ConsumerGroupHeartbeat(kafka::ConsumerGroupHeartbeatRequestData),
@@ -128,81 +128,82 @@ pub enum Request {
 /// ApiVersions, v0 to v5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApiVersionsRequest {
-    /// v3+: the client's name.
+    /// v3+: the name of the client software.
     pub client_software_name: KafkaString,
-    /// v3+: the client's version.
+    /// v3+: the version of the client software.
     pub client_software_version: KafkaString,
-    /// v5+: the cluster the client means to reach (KIP-1242).
+    /// v5+: the cluster that the client intends to reach (KIP-1242).
     pub cluster_id: Option<KafkaString>,
-    /// v5+: the node the client means to reach, or -1.
+    /// v5+: the node that the client intends to reach, or -1.
     pub node_id: i32,
 }
 
-/// Produce, v3 to v13, its record sets screened.
+/// Produce, v3 to v13, with validated record sets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProduceRequest {
-    /// The transactional id, when there is one.
+    /// The transactional id, if any.
     pub transactional_id: Option<KafkaString>,
-    /// -1 all, 1 leader, 0 no answer; anything else is refused.
+    /// The required acknowledgements: -1 (all), 1 (leader) or 0 (no response). Other values are
+    /// rejected.
     pub acks: i16,
-    /// How long the answer may wait for durability, in ms.
+    /// The maximum time to wait for durability before responding, in ms.
     pub timeout_ms: i32,
-    /// The topics, in the order they came.
+    /// The topics, in request order.
     pub topics: Vec<ProduceTopic>,
 }
 
-/// One topic of a Produce.
+/// One topic of a Produce request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProduceTopic {
-    /// v3 to v12: the topic's name; "" in v13+.
+    /// v3 to v12: the topic name. "" in v13+.
     pub name: TopicName,
-    /// v13+: the topic's id; zero below.
+    /// v13+: the topic id. Zero in earlier versions.
     pub topic_id: TopicId,
-    /// Each partition's index and what its record set holds.
+    /// The index and the record validation result of each partition.
     pub partitions: Vec<(i32, Screened)>,
 }
 
 /// TxnOffsetCommit, v0 to v6.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOffsetCommitRequest {
-    /// The transaction's id.
+    /// The transactional id.
     pub transactional_id: KafkaString,
-    /// The group whose offsets these are.
+    /// The group that the offsets belong to.
     pub group_id: KafkaString,
-    /// The producer.
+    /// The producer id.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
-    /// v3+: generation or member epoch, -1 for none.
+    /// v3+: the generation or member epoch, or -1.
     pub generation_id: i32,
-    /// v3+: the member, "" for none.
+    /// v3+: the member id, or "".
     pub member_id: KafkaString,
-    /// v3+: the static member, if any.
+    /// v3+: the instance id of a static member.
     pub group_instance_id: Option<KafkaString>,
     /// The topics.
     pub topics: Vec<TxnOffsetCommitTopic>,
 }
 
-/// One topic of a TxnOffsetCommit.
+/// One topic of a TxnOffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOffsetCommitTopic {
-    /// v0 to v5: the name; "" in v6+.
+    /// v0 to v5: the topic name. "" in v6+.
     pub name: TopicName,
-    /// v6+: the id (KIP-1319); zero below.
+    /// v6+: the topic id (KIP-1319). Zero in earlier versions.
     pub topic_id: TopicId,
     /// The partitions.
     pub partitions: Vec<TxnOffsetCommitPartition>,
 }
 
-/// One partition of a TxnOffsetCommit.
+/// One partition of a TxnOffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOffsetCommitPartition {
-    /// The partition's index.
+    /// The partition index.
     pub partition: i32,
     /// The offset to commit.
     pub committed_offset: Offset,
     /// v2+: leader epoch of the last consumed record, or -1.
     pub committed_leader_epoch: i32,
-    /// What the client wants to keep beside the offset.
+    /// The metadata that the client stores with the offset.
     pub committed_metadata: Option<KafkaString>,
 }

@@ -1,4 +1,4 @@
-//! The answers to what is served, typed.
+//! The response types of the supported APIs.
 
 use alloc::vec::Vec;
 
@@ -10,13 +10,13 @@ use crate::error::ErrorCode;
 use crate::file::FileRun;
 use crate::types::{TopicId, TopicName};
 
-/// One answer, to be encoded in the version of its request.
+/// A response, which is encoded in the version of its request.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Response {
     /// ApiVersions.
     ApiVersions(kafka::ApiVersionsResponseData),
-    /// The v0 answer to an ApiVersions of an unknown version (KIP-511).
+    /// The v0 response to an unsupported version of ApiVersions (KIP-511).
     ApiVersionsUnsupported(kafka::ApiVersionsResponseData),
     /// Metadata.
     Metadata(kafka::MetadataResponseData),
@@ -50,7 +50,7 @@ pub enum Response {
     Heartbeat(kafka::HeartbeatResponseData),
     /// LeaveGroup.
     LeaveGroup(kafka::LeaveGroupResponseData),
-    /// DescribeGroups, of classic groups.
+    /// DescribeGroups, for classic groups.
     DescribeGroups(kafka::DescribeGroupsResponseData),
     /// ConsumerGroupHeartbeat.
     ConsumerGroupHeartbeat(kafka::ConsumerGroupHeartbeatResponseData),
@@ -126,20 +126,21 @@ pub enum Response {
     DescribeTopicPartitions(kafka::DescribeTopicPartitionsResponseData),
 }
 
-/// A Fetch answer: the message with its `records` fields empty, and beside it what belongs there:
-/// of each partition first what is in a file, if anything, then shared bytes.
+/// A Fetch response whose record data is kept outside the message. A partition's records consist of
+/// its file region, if it has one, followed by its in-memory buffers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FetchResponse {
-    /// The message.
+    /// The message, with empty `records` fields.
     pub data: kafka::FetchResponseData,
-    /// For each topic of `data.responses` and each of its partitions, in order: the batches.
+    /// The in-memory batches, indexed like the topics and partitions of `data.responses`.
     pub records: Vec<Vec<Vec<Bytes>>>,
-    /// What was left in files, each with the number of its partition over all topics, ascending.
+    /// The file regions in ascending order, each with the position of its partition counted across
+    /// all topics.
     pub files: Vec<(usize, FileRun)>,
 }
 
 impl Response {
-    /// What was left in files; see [`FetchResponse::files`].
+    /// Returns the file regions of a Fetch response. See [`FetchResponse::files`].
     #[must_use]
     pub fn files(&self) -> &[(usize, FileRun)] {
         match self {
@@ -148,12 +149,12 @@ impl Response {
         }
     }
 
-    /// Puts what was left in files into the answer, for who does not send it from there. To be
-    /// called before the node is given anything else.
+    /// Reads the file regions into the response, for drivers that do not send directly from files.
+    /// Must be called before the node receives any further input.
     ///
     /// # Errors
     ///
-    /// What `read` does not bring, or not whole; the answer is not to be used then.
+    /// Returns the region that `read` could not read in full. The response must then be discarded.
     pub fn read_files(
         &mut self,
         mut read: impl FnMut(&FileRun) -> Option<Bytes>,
@@ -170,40 +171,40 @@ impl Response {
     }
 }
 
-/// DeleteGroups, v0 to v3: the generated schema lacks v3's messages.
+/// DeleteGroups, v0 to v3. The generated schema lacks the error messages of v3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteGroupsResponse {
-    /// How long the client is to pause, in ms.
+    /// The throttle time, in ms.
     pub throttle_time_ms: i32,
-    /// Each group, in the order of the request.
+    /// The result for each group, in request order.
     pub results: Vec<DeletedGroup>,
 }
 
-/// How the deletion of one group went.
+/// The result of deleting one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeletedGroup {
-    /// The group.
+    /// The group id.
     pub group_id: KafkaString,
-    /// 0, or why not.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// v3+: why not, for people.
+    /// v3+: the error message.
     pub error_message: Option<KafkaString>,
 }
 
 /// TxnOffsetCommit, v0 to v6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOffsetCommitResponse {
-    /// The topics, in the order of the request.
+    /// The topics, in request order.
     pub topics: Vec<TxnOffsetCommitTopicResult>,
 }
 
-/// One topic of a TxnOffsetCommit answer.
+/// One topic of a TxnOffsetCommit response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOffsetCommitTopicResult {
-    /// v0 to v5: the name.
+    /// v0 to v5: the topic name.
     pub name: TopicName,
-    /// v6+: the id.
+    /// v6+: the topic id.
     pub topic_id: TopicId,
-    /// Each partition's index and code.
+    /// The index and error code of each partition.
     pub partitions: Vec<(i32, ErrorCode)>,
 }

@@ -1,4 +1,5 @@
-//! TxnOffsetCommit v0 to v6. The generated messages end at v5; v6 names topics by id (KIP-1319).
+//! TxnOffsetCommit v0 to v6. The generated messages support up to v5, and v6 identifies topics by
+//! id (KIP-1319).
 
 use alloc::vec::Vec;
 

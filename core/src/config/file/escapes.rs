@@ -1,15 +1,15 @@
-//! Escapes of a properties file.
+//! Escape sequences in properties files.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Puts in place what the escapes stand for; `None` when a `\u` is not followed by four hexadecimal
-/// digits, which Java refuses. Before any other character a backslash is dropped.
+/// Resolves escape sequences. Returns `None` if `\u` is not followed by four hexadecimal digits,
+/// which Java also rejects. A backslash before any other character is dropped.
 pub(super) fn unescape(text: &str) -> Option<String> {
     if !text.contains('\\') {
         return Some(text.into());
     }
-    // Units of UTF-16: a character beyond the first 65,536 is written as two escapes.
+    // Collect UTF-16 code units, because a supplementary character is written as two escapes.
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(next) = chars.next() {

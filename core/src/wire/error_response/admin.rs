@@ -1,5 +1,5 @@
-//! The answers that fail a request about configuration or the cluster as a whole. A message that
-//! says no more than the code is left out, as `ApiError.fromThrowable` does.
+//! Error responses for the config and cluster admin APIs. As in Kafka's `ApiError.fromThrowable`,
+//! an error message that only repeats the code is omitted.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -50,7 +50,7 @@ pub(super) fn error_response(
     })
 }
 
-/// The answers that carry the code beside each item.
+/// Builds the error responses that repeat the code for each requested item.
 fn per_item(request: &Request, version: i16, error: ErrorCode) -> Option<Response> {
     let code = error.code();
     Some(match request {
@@ -148,16 +148,16 @@ fn offset_for_leader_epoch(
     request: &kafka::OffsetForLeaderEpochRequestData,
     code: i16,
 ) -> kafka::OffsetForLeaderEpochResponseData {
-    use kafka::offset_for_leader_epoch_response as answer;
+    use kafka::offset_for_leader_epoch_response as response;
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|part| {
-            answer::EpochEndOffset::default()
+            response::EpochEndOffset::default()
                 .with_error_code(code)
                 .with_partition(part.partition)
                 .with_leader_epoch(-1)
                 .with_end_offset(-1)
         });
-        answer::OffsetForLeaderTopicResult::default()
+        response::OffsetForLeaderTopicResult::default()
             .with_topic(topic.topic.clone())
             .with_partitions(partitions.collect())
     });
@@ -168,14 +168,14 @@ fn alter_replica_log_dirs(
     request: &kafka::AlterReplicaLogDirsRequestData,
     code: i16,
 ) -> kafka::AlterReplicaLogDirsResponseData {
-    use kafka::alter_replica_log_dirs_response as answer;
+    use kafka::alter_replica_log_dirs_response as response;
     let results = request.dirs.iter().flat_map(|dir| &dir.topics).map(|topic| {
         let partitions = topic.partitions.iter().map(|index| {
-            answer::AlterReplicaLogDirPartitionResult::default()
+            response::AlterReplicaLogDirPartitionResult::default()
                 .with_partition_index(*index)
                 .with_error_code(code)
         });
-        answer::AlterReplicaLogDirTopicResult::default()
+        response::AlterReplicaLogDirTopicResult::default()
             .with_topic_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });
@@ -187,12 +187,12 @@ fn elect_leaders(
     version: i16,
     code: i16,
 ) -> kafka::ElectLeadersResponseData {
-    use kafka::elect_leaders_response as answer;
+    use kafka::elect_leaders_response as response;
     let topics = request.topic_partitions.iter().flatten().map(|topic| {
         let partitions = topic.partitions.iter().map(|id| {
-            answer::PartitionResult::default().with_partition_id(*id).with_error_code(code)
+            response::PartitionResult::default().with_partition_id(*id).with_error_code(code)
         });
-        answer::ReplicaElectionResult::default()
+        response::ReplicaElectionResult::default()
             .with_topic(topic.topic.clone())
             .with_partition_result(partitions.collect())
     });
@@ -205,17 +205,17 @@ fn alter_reassignments(
     request: &kafka::AlterPartitionReassignmentsRequestData,
     code: i16,
 ) -> kafka::AlterPartitionReassignmentsResponseData {
-    use kafka::alter_partition_reassignments_response as answer;
+    use kafka::alter_partition_reassignments_response as response;
     let topics: Vec<_> = request
         .topics
         .iter()
         .map(|topic| {
             let partitions = topic.partitions.iter().map(|part| {
-                answer::ReassignablePartitionResponse::default()
+                response::ReassignablePartitionResponse::default()
                     .with_partition_index(part.partition_index)
                     .with_error_code(code)
             });
-            answer::ReassignableTopicResponse::default()
+            response::ReassignableTopicResponse::default()
                 .with_name(topic.name.clone())
                 .with_partitions(partitions.collect())
         })

@@ -1,4 +1,4 @@
-//! The answers that fail a request about quotas or credentials as a whole.
+//! Error responses for the client quota and SCRAM credential APIs.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -18,14 +18,14 @@ pub(super) fn error_response(request: &Request, error: ErrorCode) -> Option<Resp
                 .with_entries(None),
         ),
         Request::AlterClientQuotas(request) => {
-            use kafka::alter_client_quotas_response as answer;
+            use kafka::alter_client_quotas_response as response;
             let entries = request.entries.iter().map(|entry| {
                 let entity = entry.entity.iter().map(|part| {
-                    answer::EntityData::default()
+                    response::EntityData::default()
                         .with_entity_type(part.entity_type.clone())
                         .with_entity_name(part.entity_name.clone())
                 });
-                answer::EntryData::default()
+                response::EntryData::default()
                     .with_error_code(code)
                     .with_error_message(Some(KafkaString::from(error.to_string())))
                     .with_entity(entity.collect())
@@ -35,9 +35,9 @@ pub(super) fn error_response(request: &Request, error: ErrorCode) -> Option<Resp
             )
         }
         Request::DescribeUserScramCredentials(request) => {
-            use kafka::describe_user_scram_credentials_response as answer;
+            use kafka::describe_user_scram_credentials_response as response;
             let results = request.users.iter().flatten().map(|_| {
-                answer::DescribeUserScramCredentialsResult::default().with_error_code(code)
+                response::DescribeUserScramCredentialsResult::default().with_error_code(code)
             });
             Response::DescribeUserScramCredentials(
                 kafka::DescribeUserScramCredentialsResponseData::default()
@@ -46,12 +46,12 @@ pub(super) fn error_response(request: &Request, error: ErrorCode) -> Option<Resp
             )
         }
         Request::AlterUserScramCredentials(request) => {
-            use kafka::alter_user_scram_credentials_response as answer;
+            use kafka::alter_user_scram_credentials_response as response;
             let deleted = request.deletions.iter().map(|one| &one.name);
             let altered = request.upsertions.iter().map(|one| &one.name);
             let users: BTreeSet<&str> = deleted.chain(altered).map(KafkaString::as_str).collect();
             let results = users.into_iter().map(|user| {
-                answer::AlterUserScramCredentialsResult::default()
+                response::AlterUserScramCredentialsResult::default()
                     .with_user(KafkaString::from(String::from(user)))
                     .with_error_code(code)
                     .with_error_message(Some(KafkaString::from(error.to_string())))

@@ -1,4 +1,4 @@
-//! The answers that fail a request about groups as a whole.
+//! Error responses for the group APIs.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated as kafka;

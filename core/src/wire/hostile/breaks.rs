@@ -1,29 +1,30 @@
-//! What is done to a well-formed frame.
+//! Mutations that corrupt a well-formed frame.
 
 use alloc::vec::Vec;
 
 use crate::wire::shape::generate::{Random, Spot, SpotKind, varint};
 
-/// Where a frame's header begins its fields: key, version, correlation id, length of the client
-/// id.
+/// The offset of the version in a request header, which starts with the API key, version,
+/// correlation id and client id length.
 const VERSION_AT: usize = 2;
 const CLIENT_ID_LENGTH_AT: usize = 8;
-/// What lengths and counts claim.
+/// Replacement values for lengths and counts.
 const CLAIMS: [i64; 9] =
     [-1, -2, 0, i16::MAX as i64, i32::MAX as i64, i32::MIN as i64, 1 << 20, 1_000, 255];
 const VERSIONS: [i16; 6] = [-1, i16::MIN, i16::MAX, 0, 100, 3];
 
-/// A frame under the hammer.
+/// Applies random mutations to a frame.
 pub(super) struct Breaker<'a> {
     pub(super) random: &'a mut Random,
     pub(super) frame: Vec<u8>,
-    /// What stands where, in order; right until the first break that moves bytes.
+    /// The positions of the frame's fields, in order. Mutations that shift bytes can make them
+    /// stale.
     pub(super) spots: Vec<Spot>,
 }
 
 impl Breaker<'_> {
-    /// The frame, broken in one to three ways. Some stay whole: their order or what they ask for
-    /// is what is wrong with them.
+    /// Returns the frame after up to three mutations. Some frames get none, and test only
+    /// unexpected request order or field values.
     pub(super) fn run(mut self) -> Vec<u8> {
         let breaks = match self.random.below(10) {
             0 => 0,
@@ -81,7 +82,7 @@ impl Breaker<'_> {
         if wanted.is_empty() { None } else { Some(wanted[self.random.index(wanted.len())]) }
     }
 
-    /// Puts other bytes where the spot's were; what follows moves.
+    /// Replaces the bytes of a field and shifts the positions of the following fields.
     fn put(&mut self, spot: Spot, bytes: &[u8]) {
         self.frame.splice(spot.at..spot.at + spot.bytes, bytes.iter().copied());
         if bytes.len() != spot.bytes {
@@ -92,7 +93,7 @@ impl Breaker<'_> {
         }
     }
 
-    /// A length or a count that is null, negative, enormous or off by one.
+    /// Makes a length or count null, negative, huge or off by one.
     fn claim(&mut self) {
         let Some(spot) = self.spot(|kind| {
             matches!(kind, SpotKind::Length | SpotKind::CompactLength | SpotKind::TagSize)
@@ -117,7 +118,7 @@ impl Breaker<'_> {
         }
     }
 
-    /// Tagged fields where there were none: unknown, twice the same, of sizes that lie.
+    /// Inserts tagged fields that are unknown, duplicated or have a wrong size.
     fn tags(&mut self) {
         let Some(spot) = self.spot(|kind| matches!(kind, SpotKind::TagCount | SpotKind::Tag))
         else {
@@ -140,7 +141,7 @@ impl Breaker<'_> {
         self.put(spot, &bytes);
     }
 
-    /// A number at an edge.
+    /// Sets a fixed-size field to a boundary value.
     fn value(&mut self) {
         let Some(spot) = self.spot(|kind| kind == SpotKind::Fixed) else { return };
         let byte = [0x00, 0xff, 0x7f, 0x80][self.random.index(4)];
@@ -152,14 +153,14 @@ impl Breaker<'_> {
         self.put(spot, &bytes[..spot.bytes.min(16)]);
     }
 
-    /// Letters that are no UTF-8.
+    /// Overwrites a string with random bytes, which are usually not UTF-8.
     fn letters(&mut self) {
         let Some(spot) = self.spot(|kind| kind == SpotKind::Text) else { return };
         let bytes: Vec<u8> = (0..spot.bytes).map(|_| self.random.next() as u8).collect();
         self.put(spot, &bytes);
     }
 
-    /// Another API, version, or length of the client id.
+    /// Changes the API key, the version or the length of the client id.
     fn header(&mut self) {
         let number = VERSIONS[self.random.index(VERSIONS.len())];
         let number = if self.random.one_in(3) { self.random.next() as i16 } else { number };

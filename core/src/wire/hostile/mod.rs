@@ -1,10 +1,10 @@
-//! Requests that nobody should send, from a seed: for tests, fuzzing and `verdict hostile`.
+//! Generates random and malformed requests from a seed, for tests and fuzzing.
 //!
-//! [`Hostile::sound`] makes a request of any API and version from its schema whose fields name
-//! what the broker under test really has ([`Known`]), so that it gets past the first check.
-//! [`Hostile::broken`] then does what the network, a bug or an attacker does to it: cuts,
-//! lengths and counts that lie, nulls, tags, versions, bits, record batches that are none. The
-//! same seed gives the same bytes.
+//! [`Hostile::sound`] builds a well-formed request of any API and version from its schema. Its
+//! fields refer to resources that exist on the broker under test ([`Known`]), so that it passes the
+//! first checks. [`Hostile::broken`] also corrupts the request, as the network, a bug or an
+//! attacker might: truncation, wrong lengths and counts, nulls, unknown tags and versions, flipped
+//! bits and invalid record batches. The same seed always produces the same bytes.
 
 mod breaks;
 mod records;
@@ -20,26 +20,26 @@ use self::words::Words;
 use super::apis::{ApiRange, is_flexible};
 use super::shape::generate::{self, Random, Spot};
 
-/// What the broker under test has: what requests are to name.
+/// The resources on the broker under test that generated requests refer to.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
-    /// Topics.
+    /// Topic names.
     pub topics: Vec<String>,
     /// Topic ids.
     pub topic_ids: Vec<[u8; 16]>,
-    /// Groups.
+    /// Group ids.
     pub groups: Vec<String>,
-    /// Members of groups.
+    /// Group member ids.
     pub members: Vec<String>,
     /// Transactional ids.
     pub transactional_ids: Vec<String>,
     /// Producer ids.
     pub producer_ids: Vec<i64>,
-    /// Around which time records are written and offsets are asked for, in ms.
+    /// The approximate timestamp for generated records and offset lookups, in ms.
     pub now_ms: i64,
 }
 
-/// Makes requests, each one different from the one before.
+/// A seeded generator of random requests.
 #[derive(Clone, Debug)]
 pub struct Hostile {
     random: Random,
@@ -47,37 +47,37 @@ pub struct Hostile {
 }
 
 impl Hostile {
-    /// The requests of this seed.
+    /// Creates a generator for the given seed.
     #[must_use]
     pub const fn new(seed: u64, known: Known) -> Self {
         Self { random: Random(seed), known }
     }
 
-    /// A well-formed frame, without its size, in one of the API's versions. What it asks for may
-    /// be nonsense.
+    /// Returns a well-formed frame without its size prefix, in a random version of the API. The
+    /// field values may be meaningless.
     #[must_use]
     pub fn sound(&mut self, api: &ApiRange) -> Vec<u8> {
         self.frame(api).0
     }
 
-    /// A frame, without its size, that is most likely not as its schema says.
+    /// Returns a frame without its size prefix that most likely violates its schema.
     #[must_use]
     pub fn broken(&mut self, api: &ApiRange) -> Vec<u8> {
         let (frame, spots) = self.frame(api);
         Breaker { random: &mut self.random, frame, spots }.run()
     }
 
-    /// One of a slice.
+    /// Returns a random element of a slice.
     ///
     /// # Panics
     ///
-    /// When there is none.
+    /// Panics if the slice is empty.
     #[must_use]
     pub fn one_of<'t, T>(&mut self, of: &'t [T]) -> &'t T {
         &of[self.random.index(of.len())]
     }
 
-    /// A number below `n`, which is not 0.
+    /// Returns a random number below `n`, which must not be 0.
     pub fn below(&mut self, n: u64) -> u64 {
         self.random.below(n)
     }

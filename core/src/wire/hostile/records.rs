@@ -1,5 +1,5 @@
-//! Record sets, half of them broken: headers that lie under a CRC that is right, records that
-//! end early, codecs that unpack to something else, batches behind one another.
+//! Generates record sets, about half of them invalid: wrong header fields with a valid CRC,
+//! truncated records, corrupt compressed data and concatenated batches.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use super::Known;
 use crate::batch::{BatchBuilder, BatchHeader, Compression, recompressed};
 use crate::wire::shape::generate::Random;
 
-/// Where a header's fields begin, and their sizes in bytes.
+/// The offset and size in bytes of the batch header fields.
 const FIELDS: [(usize, usize); 11] = [
     (0, 8),
     (8, 4),
@@ -23,10 +23,10 @@ const FIELDS: [(usize, usize); 11] = [
     (57, 4),
 ];
 const EDGES: [i64; 8] = [0, 1, -1, 2, -2, i32::MAX as i64, i64::MAX, i64::MIN];
-/// Bytes of a value that packs well.
+/// The size of a highly compressible value.
 const BOMB_BYTES: usize = 200_000;
 
-/// A record set as a Produce may have it.
+/// Returns a random record set for a Produce request.
 pub(super) fn any_set(random: &mut Random, known: &Known) -> Vec<u8> {
     let mut set = batch(random, known);
     match random.below(12) {
@@ -66,7 +66,7 @@ fn batch(random: &mut Random, known: &Known) -> Vec<u8> {
     recompressed(&batch, codec).unwrap_or(batch).bytes().to_vec()
 }
 
-/// Gives some fields of the header other values.
+/// Overwrites some header fields with boundary or random values.
 fn lie(random: &mut Random, set: &mut [u8]) {
     for _ in 0..=random.below(2) {
         let (at, size) = FIELDS[random.index(FIELDS.len())];
@@ -88,7 +88,7 @@ fn flip(random: &mut Random, set: &mut [u8]) {
     }
 }
 
-/// A message of magic 0 or 1.
+/// Returns a message in a legacy format (magic 0 or 1).
 fn old_format(random: &mut Random) -> Vec<u8> {
     let mut set = vec![0; 30 + random.index(40)];
     set[11] = set.len() as u8 - 12;
@@ -96,7 +96,7 @@ fn old_format(random: &mut Random) -> Vec<u8> {
     set
 }
 
-/// Makes the CRC right.
+/// Recomputes the CRC.
 fn stamp(set: &mut [u8]) {
     if let Some(covered) = set.get(BatchHeader::CRC_START..) {
         let crc = crc32c::crc32c(covered).to_be_bytes();

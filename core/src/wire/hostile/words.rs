@@ -1,4 +1,4 @@
-//! What fields hold: mostly what the broker knows or what stands at an edge, by the field's name.
+//! Chooses field values by field name, mostly existing broker resources or boundary values.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use super::records;
 use crate::wire::shape::generate::{Random, Values};
 use crate::wire::shape::schema::Kind;
 
-/// Numbers at which code goes wrong.
+/// Boundary values that commonly expose bugs.
 const EDGES: [i64; 14] = [
     0,
     1,
@@ -61,7 +61,7 @@ const NAMES: [&str; 10] = [
     "..",
 ];
 
-/// The words of one request.
+/// The source of field values for one request.
 pub(super) struct Words<'a> {
     pub(super) random: &'a mut Random,
     pub(super) known: &'a Known,
@@ -115,8 +115,8 @@ impl Words<'_> {
         self.pick(&known.topics).unwrap_or_default().into_bytes()
     }
 
-    /// A consumer's subscription or assignment, as its protocol has it inside the bytes of a
-    /// group's.
+    /// Returns a consumer protocol subscription or assignment, as embedded in a bytes field of a
+    /// group request.
     fn consumer_bytes(&mut self) -> Vec<u8> {
         let mut out = Vec::new();
         out.extend_from_slice(&(self.random.below(5) as i16).to_be_bytes());

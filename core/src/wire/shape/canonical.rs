@@ -1,5 +1,5 @@
-//! Canonical bodies for the round-trip tests: tagged fields in order and only with values other
-//! than their default, so that reading and writing gives the same bytes.
+//! Generates canonical bodies for the round-trip tests. Tagged fields are in order and have only
+//! non-default values, so that decoding and re-encoding produces the same bytes.
 
 use std::vec::Vec;
 
@@ -7,12 +7,12 @@ use super::generate::{Random, Values, body};
 use super::schema::Kind;
 use super::{requests, responses};
 
-/// How fields of bytes are filled.
+/// The way bytes fields are filled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Blobs {
-    /// Always null where that is allowed.
+    /// Null wherever the schema allows it.
     Null,
-    /// Never null; some are empty.
+    /// Never null, but possibly empty.
     Present,
 }
 
@@ -24,7 +24,7 @@ pub(in crate::wire) fn response(key: i16, version: i16, random: &mut Random) -> 
     body(responses::SHAPES, key, version, &mut Canonical { random, blobs: Blobs::Present }).0
 }
 
-/// Returns a request in which no array is empty or null, so that it names something of each kind.
+/// Returns a request in which no array is empty or null, so that it has one item of each kind.
 pub(in crate::wire) fn populated_request(key: i16, version: i16, random: &mut Random) -> Vec<u8> {
     let mut values = Populated(Canonical { random, blobs: Blobs::Null });
     body(requests::SHAPES, key, version, &mut values).0

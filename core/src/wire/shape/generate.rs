@@ -1,14 +1,14 @@
-//! Well-formed bodies made from the schemas.
+//! Generates well-formed message bodies from the schemas.
 //!
-//! [`Values`] says what fields hold; the writer gives them the form of their version and notes
-//! where each length, count and value stands, for those who want to break them.
+//! [`Values`] supplies the field values. The writer encodes them for the requested version and
+//! records the position of each length, count and value, so that a fuzzer can corrupt them.
 
 use alloc::vec::Vec;
 
 use super::schema::{Field, Kind, Shape};
 use super::{requests, shape_of};
 
-/// SplitMix64: enough randomness for tests, the same everywhere.
+/// SplitMix64, a small generator that is good enough for tests and identical on every platform.
 #[derive(Clone, Debug)]
 pub(in crate::wire) struct Random(pub(in crate::wire) u64);
 
@@ -21,70 +21,71 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `n`, which is not 0.
+    /// Returns a number below `n`, which must not be 0.
     pub(in crate::wire) fn below(&mut self, n: u64) -> u64 {
         self.next() % n
     }
 
-    /// Whether one of `n` equal chances came true.
+    /// Returns true with probability `1 / n`.
     pub(in crate::wire) fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 
-    /// An index below `length`, which is not 0.
+    /// Returns an index below `length`, which must not be 0.
     pub(in crate::wire) fn index(&mut self, length: usize) -> usize {
         (self.next() % length as u64) as usize
     }
 }
 
-/// What a generated message holds.
+/// A source of field values for a generated message.
 pub(in crate::wire) trait Values {
-    /// The randomness that everything is drawn from.
+    /// Returns the random number generator.
     fn random(&mut self) -> &mut Random;
-    /// Bytes of a field of that size, written from the first on. A tagged field that is written
-    /// differs from its default.
+    /// Returns the value of a fixed-size field in the first `size` bytes. For a tagged field it
+    /// must differ from the default.
     fn fixed(&mut self, name: &'static str, size: usize, tagged: bool) -> [u8; 16];
-    /// A string, not empty in a tagged field.
+    /// Returns a string. For a tagged field it must not be empty.
     fn text(&mut self, name: &'static str, tagged: bool) -> Vec<u8>;
-    /// Bytes or records.
+    /// Returns the value of a bytes or records field.
     fn blob(&mut self, name: &'static str) -> Vec<u8>;
-    /// How many elements an array has.
+    /// Returns the number of elements of an array.
     fn count(&mut self, name: &'static str) -> usize;
-    /// Whether a field that may be null is.
+    /// Returns whether a nullable field is null.
     fn is_null(&mut self, kind: &'static Kind) -> bool;
 }
 
-/// What stands at a place of a body.
+/// The role of a byte range in a generated body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::wire) enum SpotKind {
-    /// A field of fixed size.
+    /// A fixed-size field.
     Fixed,
-    /// The length of something, or the count of an array, in two or four bytes.
+    /// A two-byte or four-byte length or array count.
     Length,
-    /// The same as a varint, one more than what it counts.
+    /// A compact length or array count: a varint of the value plus one.
     CompactLength,
-    /// How many tagged fields follow, as a varint.
+    /// The number of tagged fields, as a varint.
     TagCount,
-    /// The number of a tagged field, as a varint.
+    /// The tag of a tagged field, as a varint.
     Tag,
     /// The size of a tagged field, as a varint.
     TagSize,
-    /// The letters of a string.
+    /// The contents of a string.
     Text,
 }
 
-/// A place of a body.
+/// A byte range in a generated body.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::wire) struct Spot {
-    /// Its first byte.
+    /// The offset of the first byte.
     pub(in crate::wire) at: usize,
-    /// How many bytes it has.
+    /// The length in bytes.
     pub(in crate::wire) bytes: usize,
-    /// What stands there.
+    /// The role of the bytes.
     pub(in crate::wire) kind: SpotKind,
 }
 
-/// A request's body and what stands where in it; empty for an API that has no shape.
+/// Returns a request body and the positions of its fields. Both are empty for an API without a
+/// schema.
 pub(in crate::wire) fn request(
     key: i16,
     version: i16,
@@ -207,7 +208,7 @@ impl<V: Values> Writer<'_, V> {
     }
 }
 
-/// A number in groups of seven bits.
+/// Encodes an unsigned varint.
 pub(in crate::wire) fn varint(mut value: u32) -> Vec<u8> {
     let mut out = Vec::new();
     while value >= 0x80 {

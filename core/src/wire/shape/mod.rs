@@ -1,10 +1,10 @@
-//! The first walk over a body: is it shaped as its schema says, before anything is allocated?
+//! Validates a message body against its schema before anything is allocated.
 //!
-//! The generated readers never trust a claimed length, but they take a null array for an empty one,
-//! and reserve forty bytes for each tagged field that is claimed to follow. This walk allocates
-//! nothing. It refuses nulls where the schema has none, lengths beyond what has arrived, and more
-//! elements than [`Limits::max_elements`](super::Limits) allows, so that what the readers build is
-//! bounded by a small multiple of the frame (`docs/protocol.md` §1.4; a dozen bytes cannot end the process).
+//! The generated decoders never trust a declared length, but they treat a null array as empty, and
+//! they reserve forty bytes for each declared tagged field. This pass allocates nothing. It rejects
+//! nulls that the schema does not allow, lengths that exceed the remaining bytes, and more elements
+//! than [`Limits::max_elements`](super::Limits). The decoded message is then at most a small
+//! multiple of the frame size, so a tiny request cannot exhaust memory (`docs/protocol.md` §1.4).
 
 #[cfg(test)]
 pub(super) mod canonical;
@@ -21,27 +21,27 @@ fn shape_of(shapes: &'static [Shape], key: i16) -> Option<&'static Shape> {
     shapes.iter().find(|shape| shape.key == key)
 }
 
-/// How a body differs from its schema.
+/// A mismatch between a message body and its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ShapeFault {
-    /// The body ends inside a field.
-    #[error("the body ends inside field {0}")]
+    /// The body is truncated inside a field.
+    #[error("the body is truncated in field {0}")]
     Short(&'static str),
-    /// A length or count says more than the bytes that are left.
-    #[error("field {0} claims to be longer than what has arrived")]
+    /// A length or count exceeds the remaining bytes.
+    #[error("the length of field {0} exceeds the remaining bytes")]
     TooLong(&'static str),
-    /// Null where the schema has no null.
-    #[error("field {0} is null, which its version does not allow")]
+    /// A non-nullable field is null.
+    #[error("field {0} is not nullable in this version")]
     Null(&'static str),
-    /// A variable-length integer of more than five bytes, or beyond 31 bits.
-    #[error("field {0} has a length that is no length")]
+    /// A varint is longer than five bytes or exceeds 31 bits.
+    #[error("field {0} has an invalid varint length")]
     BadLength(&'static str),
-    /// More array elements and tagged fields than the limit.
-    #[error("field {0} exceeds the limit of elements in one message")]
+    /// The number of array elements and tagged fields exceeds the limit.
+    #[error("field {0} exceeds the maximum number of elements in one message")]
     TooManyElements(&'static str),
 }
 
-/// Checks a request's body.
+/// Validates a request body.
 pub(super) fn check_request(
     key: i16,
     version: i16,
@@ -51,7 +51,7 @@ pub(super) fn check_request(
     check(requests::SHAPES, key, version, body, elements)
 }
 
-/// Checks a response's body.
+/// Validates a response body.
 pub(super) fn check_response(
     key: i16,
     version: i16,
@@ -61,7 +61,7 @@ pub(super) fn check_response(
     check(responses::SHAPES, key, version, body, elements)
 }
 
-/// The first version of an API whose messages are flexible.
+/// Returns the first flexible version of an API.
 pub(super) fn flexible_from(key: i16) -> Option<i16> {
     shape_of(requests::SHAPES, key).map(|shape| shape.flexible)
 }
@@ -83,7 +83,7 @@ struct Walk<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
-    /// How many more elements are allowed.
+    /// The number of further elements allowed.
     elements: usize,
 }
 
@@ -113,7 +113,7 @@ impl Walk<'_> {
                 None if null => Ok(()),
                 None => Err(ShapeFault::Null(field.name)),
             },
-            // A byte says whether a struct that may be null is there.
+            // A nullable struct starts with a presence byte.
             Kind::Struct(fields) if field.null_from != MAX => {
                 let [there] = self.take(field.name)?;
                 match there.cast_signed() {
@@ -132,7 +132,7 @@ impl Walk<'_> {
         element: &'static Kind,
         count: usize,
     ) -> Result<(), ShapeFault> {
-        // Every element takes a byte at least.
+        // Every element takes at least one byte.
         if count > self.rest.len() {
             return Err(ShapeFault::TooLong(field.name));
         }
@@ -141,18 +141,18 @@ impl Walk<'_> {
             return self.skip(field.name, size.saturating_mul(count));
         }
         (0..count).try_for_each(|_| match element {
-            // The null of the field is the array's.
+            // Nullability applies to the array, not to its elements.
             Kind::Struct(fields) => self.fields(fields),
             _ => self.value(field, element, false),
         })
     }
 
-    /// The tagged fields at the end of a struct: those the schema knows are walked, the others
+    /// Checks the tagged fields at the end of a struct. Known tags are validated and unknown ones
     /// are skipped (KIP-482).
     fn tagged(&mut self, fields: &'static [Field]) -> Result<(), ShapeFault> {
         const NAME: &str = "tagged fields";
         let count = self.varint(NAME)? as usize;
-        // A tag and a size take two bytes at least.
+        // A tag and its size take at least two bytes.
         if count > self.rest.len() / 2 {
             return Err(ShapeFault::TooLong(NAME));
         }
@@ -173,7 +173,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// A length or count; `None` for null, which is any negative one, as in Kafka.
+    /// Reads a length or count. As in Kafka, any negative value means null and returns `None`.
     fn length(&mut self, name: &'static str, wide: bool) -> Result<Option<usize>, ShapeFault> {
         if self.flexible {
             return match self.varint(name)? {

@@ -1,8 +1,8 @@
-//! The layout of every served response, from the schemas of Apache Kafka 4.4.0.
+//! The schemas of all supported responses, taken from Apache Kafka 4.4.0.
 //!
-//! Fields that no served version has are kept out. The order is the order on the wire; tagged
-//! fields stand where the schema has them and travel at the end of their struct. The words are
-//! those of [`shapes`].
+//! Fields that exist in no supported version are omitted. Fields are in wire order, except that
+//! tagged fields are listed at their position in Kafka's schema and encoded at the end of their
+//! struct. See [`shapes`] for the syntax.
 
 use kacrab_protocol::generated::ApiKey;
 

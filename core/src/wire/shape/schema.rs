@@ -1,13 +1,13 @@
-//! How a message is laid out, and the words to say it in.
+//! The types that describe a message schema, and the macro that declares them.
 
 use kacrab_protocol::generated::ApiKey;
 
-/// Stands for "and every later version" and, in [`Field::null_from`], for "never".
+/// Means "no upper bound" as a last version, and "never" in [`Field::null_from`].
 pub(super) const MAX: i16 = i16::MAX;
 
-/// What a field holds.
+/// The type of a field.
 pub(in crate::wire) enum Kind {
-    /// This many bytes.
+    /// A fixed number of bytes.
     Fixed(usize),
     /// A string.
     Str,
@@ -29,7 +29,7 @@ pub(in crate::wire) struct Field {
     pub(super) tag: Option<u32>,
 }
 
-/// One message's schema.
+/// The schema of one message.
 pub(super) struct Shape {
     pub(super) key: i16,
     /// The first flexible version.
@@ -56,7 +56,7 @@ impl Field {
         Self { last, ..self }
     }
 
-    /// In every version of the field, unless one is given.
+    /// Makes the field nullable from the given version, or in all versions if `from` is empty.
     pub(super) const fn null(self, from: &[i16]) -> Self {
         let null_from = if let [from] = from { *from } else { 0 };
         Self { null_from, ..self }
@@ -71,12 +71,14 @@ impl Field {
     }
 }
 
-/// Writes schemas nearly as Kafka's message files do: a name, a type, and the versions where that is
-/// not all of them. `from 3 to 12` says which versions have the field, `null` that it may be null
-/// (`null 10`: from version 10 on), `tag 0` that it travels as a tagged field.
+/// Declares schemas in a form close to Kafka's message definitions: a name, a type and an optional
+/// version range.
+///
+/// `from 3 to 12` gives the versions that have the field. `null` makes it nullable (`null 10`: from
+/// version 10 on). `tag 0` makes it a tagged field.
 macro_rules! shapes {
     ($($api:ident flexible $since:tt { $($fields:tt)* })*) => {
-        /// One shape per API.
+        /// One schema per API.
         pub(super) const SHAPES: &[Shape] = &[$(
             Shape::new(ApiKey::$api, shapes!(@since $since), shapes!(@fields $($fields)*)),
         )*];

@@ -1,4 +1,4 @@
-//! Every request can be failed as a whole, in every version, in a form its client can read.
+//! Tests that every request, in every version, has an error response that the client can decode.
 
 use std::vec::Vec;
 
@@ -15,7 +15,7 @@ use crate::wire::{
 };
 
 #[test]
-fn every_request_of_every_version_has_an_error_answer_that_can_be_encoded() {
+fn every_request_version_has_an_encodable_error_response() {
     let mut random = Random(31);
     for (api, version) in every_version() {
         for _ in 0..20 {
@@ -26,7 +26,7 @@ fn every_request_of_every_version_has_an_error_answer_that_can_be_encoded() {
                 produce.acks = -1;
             }
             let response = error_response(&request, version, ErrorCode::CoordinatorLoadInProgress)
-                .unwrap_or_else(|| panic!("{} v{version} has none", api.name));
+                .unwrap_or_else(|| panic!("{} v{version} has no error response", api.name));
             let mut out = BytesMut::new();
             encode_response(version, 7, &response, &mut out)
                 .unwrap_or_else(|error| panic!("{} v{version}: {error}", api.name));
@@ -52,17 +52,19 @@ fn error_survives_encoding_in_every_api_and_version() {
 }
 
 #[test]
-fn a_produce_that_wants_no_answer_gets_none() {
+fn produce_with_acks_0_has_no_error_response() {
     let request = Request::Produce(ProduceRequest { acks: 0, ..ProduceRequest::default() });
     assert_eq!(error_response(&request, 9, ErrorCode::UnknownServerError), None);
 }
 
 #[test]
-fn an_unsupported_api_versions_learns_the_versions_to_try() {
+fn unsupported_api_versions_response_lists_the_supported_range() {
     let response =
         error_response(&Request::ApiVersionsUnsupported, 99, ErrorCode::UnsupportedVersion);
-    let Some(Response::ApiVersionsUnsupported(data)) = response else { panic!("another answer") };
-    let [api] = &data.api_keys[..] else { panic!("one API is listed") };
+    let Some(Response::ApiVersionsUnsupported(data)) = response else {
+        panic!("unexpected response type")
+    };
+    let [api] = &data.api_keys[..] else { panic!("expected exactly one API") };
     assert_eq!((api.api_key, api.min_version, api.max_version), (18, 0, 5));
 }
 
@@ -71,17 +73,17 @@ fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(digit).collect()
 }
 
-/// Each line: key, version, a request's body, and the body of what
-/// `AbstractRequest.getErrorResponse(0, COORDINATOR_LOAD_IN_PROGRESS)` of Apache Kafka 4.4.0 makes
-/// of it. WriteTxnMarkers is left out: Kafka answers it in the order of a hash map. So is Produce:
-/// these bodies have no records, which Kafka's own class cannot stand.
+/// Each line has an API key, a version, a request body, and the response body that
+/// `AbstractRequest.getErrorResponse(0, COORDINATOR_LOAD_IN_PROGRESS)` returns in Apache Kafka
+/// 4.4.0. WriteTxnMarkers is omitted because Kafka responds in hash map order. Produce is omitted
+/// because these bodies have no records, which Kafka's request class rejects.
 const OF_KAFKA: &str = include_str!("error_answers_of_kafka_4_4_0.txt");
 
 #[test]
-fn the_error_answers_are_those_of_kafka() {
+fn error_responses_match_kafka() {
     for line in OF_KAFKA.lines() {
         let [key, version, body, expected] = line.split(' ').collect::<Vec<_>>()[..] else {
-            panic!("not a line: {line}")
+            panic!("malformed fixture line: {line}")
         };
         let (key, version): (i16, i16) = (key.parse().unwrap(), version.parse().unwrap());
         let frame = request_frame(key, version, &bytes(body.trim_start_matches('x')));

@@ -1,4 +1,4 @@
-//! Bytes that must never change, written out by hand from the schemas.
+//! Golden tests with expected bytes written by hand from the schemas. They must never change.
 
 use std::vec;
 use std::vec::Vec;
@@ -27,7 +27,7 @@ fn response(response: &Response, version: i16) -> BytesMut {
 }
 
 #[test]
-fn end_txn_v5() {
+fn end_txn_v5_matches_golden_bytes() {
     let message = Request::EndTxn(
         EndTxnRequestData::default()
             .with_transactional_id(KafkaString::from_static("t"))
@@ -54,7 +54,7 @@ fn end_txn_v5() {
 }
 
 #[test]
-fn api_versions_v5_asks_for_a_cluster_and_a_node() {
+fn api_versions_v5_request_has_cluster_and_node_id() {
     let message = Request::ApiVersions(ApiVersionsRequest {
         client_software_name: KafkaString::from_static("v"),
         client_software_version: KafkaString::from_static("1"),
@@ -82,7 +82,7 @@ fn api_versions() -> ApiVersionsResponseData {
 }
 
 #[test]
-fn an_api_versions_answer_has_no_tags_in_its_header() {
+fn api_versions_response_header_has_no_tagged_fields() {
     #[rustfmt::skip]
     let expected = [
         0, 0, 0, 36, 0, 0, 1, 2, /* no tags here */ 0, 0, /* code */
@@ -94,16 +94,16 @@ fn an_api_versions_answer_has_no_tags_in_its_header() {
 }
 
 #[test]
-fn features_that_begin_at_0_are_kept_from_old_clients() {
+fn features_with_min_version_0_are_omitted_before_v4() {
     let answer = response(&Response::ApiVersions(api_versions()), 3);
     let (_, read) = client::decode_response(18, 3, answer.freeze().slice(4..)).unwrap();
-    let Response::ApiVersions(data) = read else { panic!("another answer") };
+    let Response::ApiVersions(data) = read else { panic!("unexpected response type") };
     let names: Vec<_> = data.supported_features.iter().map(|f| f.name.as_str()).collect();
     assert_eq!(names, ["b"]);
 }
 
 #[test]
-fn the_answer_to_an_unknown_api_versions_is_laid_out_as_v0() {
+fn unsupported_api_versions_response_is_encoded_as_v0() {
     let data = api_versions().with_error_code(35);
     #[rustfmt::skip]
     let expected =
@@ -112,7 +112,7 @@ fn the_answer_to_an_unknown_api_versions_is_laid_out_as_v0() {
 }
 
 #[test]
-fn txn_offset_commit_v6_names_topics_by_id() {
+fn txn_offset_commit_v6_identifies_topics_by_id() {
     let message = Request::TxnOffsetCommit(TxnOffsetCommitRequest {
         transactional_id: KafkaString::from_static("t"),
         group_id: KafkaString::from_static("g"),
@@ -145,8 +145,8 @@ fn txn_offset_commit_v6_names_topics_by_id() {
 }
 
 #[test]
-fn what_kafka_4_4_0_answers_to_api_versions_v99_is_what_we_answer() {
-    // Captured from a running broker: the frame without its size.
+fn api_versions_v99_response_matches_kafka_4_4_0() {
+    // Captured from a running Kafka broker, without the size prefix.
     let captured = [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5];
     let answer =
         error_response(&Request::ApiVersionsUnsupported, 99, ErrorCode::UnsupportedVersion);

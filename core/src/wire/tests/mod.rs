@@ -1,4 +1,4 @@
-//! Tests of the whole of `wire`: every API in every version, both ways.
+//! Tests that encode and decode every API in every version.
 
 mod errors;
 mod golden;
@@ -16,7 +16,7 @@ use super::shape::canonical;
 use super::shape::generate::Random;
 use super::{APIS, ApiRange, Limits, Request, Response, client, decode_request, encode_response};
 
-/// Every served API in every served version.
+/// Returns every supported combination of API and version.
 pub(crate) fn every_version() -> impl Iterator<Item = (&'static ApiRange, i16)> {
     APIS.iter().flat_map(|api| (api.min..=api.max).map(move |version| (api, version)))
 }
@@ -39,13 +39,14 @@ pub(crate) fn client_sees_error(version: i16, response: &Response) -> bool {
     let frame = out.split_off(4).freeze();
     let (_, decoded) = client::decode_response(response.api_key() as i16, version, frame).unwrap();
     match &decoded {
-        // This one holds an `ErrorCode`; all others hold numbers in fields named `*error_code`.
+        // This response stores an `ErrorCode`. All others store numbers in fields named
+        // `*error_code`.
         Response::TxnOffsetCommit(_) => super::code_of(&decoded) != 0,
         _ => format!("{decoded:?}").split("error_code: ").skip(1).any(|at| !at.starts_with('0')),
     }
 }
 
-/// A request frame, without its size, around a body.
+/// Wraps a body in a request frame without a size prefix.
 fn request_frame(key: i16, version: i16, body: &[u8]) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_i16(key);
@@ -60,7 +61,7 @@ fn request_frame(key: i16, version: i16, body: &[u8]) -> Bytes {
     frame.freeze()
 }
 
-/// A response frame, without its size, around a body.
+/// Wraps a body in a response frame without a size prefix.
 fn response_frame(key: i16, version: i16, body: &[u8]) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_i32(7);
@@ -71,7 +72,7 @@ fn response_frame(key: i16, version: i16, body: &[u8]) -> Bytes {
     frame.freeze()
 }
 
-/// A frame with its size in front, as it goes over a socket.
+/// Prepends the size prefix to a frame.
 fn sized(frame: &[u8]) -> Vec<u8> {
     let mut out = (frame.len() as u32).to_be_bytes().to_vec();
     out.extend_from_slice(frame);

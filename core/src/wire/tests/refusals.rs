@@ -1,4 +1,4 @@
-//! What closes the connection, and what must not.
+//! Tests which inputs close the connection and which are tolerated.
 
 use std::vec::Vec;
 
@@ -18,7 +18,7 @@ fn split(bytes: &[u8]) -> Result<Option<Bytes>, WireError> {
 }
 
 #[test]
-fn a_frame_waits_for_its_last_byte() {
+fn incomplete_frame_waits_for_its_last_byte() {
     assert!(split(&[]).unwrap().is_none());
     assert!(split(&[0, 0, 0]).unwrap().is_none());
     assert!(split(&[0, 0, 0, 2, 1]).unwrap().is_none());
@@ -26,7 +26,7 @@ fn a_frame_waits_for_its_last_byte() {
 }
 
 #[test]
-fn a_size_that_is_no_size_is_refused_before_its_bytes_arrive() {
+fn invalid_frame_size_is_rejected_before_the_body_arrives() {
     for size in [0, -1, i32::MIN, 101, i32::MAX] {
         let refused = split(&size.to_be_bytes());
         assert!(matches!(refused, Err(WireError::FrameSize { size: s, max: 100 }) if s == size));
@@ -39,7 +39,7 @@ fn decode(frame: &[u8]) -> Result<Request, WireError> {
 }
 
 #[test]
-fn keys_that_are_not_served_are_named() {
+fn unsupported_api_key_is_reported_in_the_error() {
     for key in [4, 5, 6, 7, 52, 59, 82, -1, i16::MAX] {
         let refused = decode(&request_frame(key, 0, &[]));
         assert!(matches!(refused, Err(WireError::UnknownApi { api_key }) if api_key == key));
@@ -47,7 +47,7 @@ fn keys_that_are_not_served_are_named() {
 }
 
 #[test]
-fn versions_that_are_not_served_are_named() {
+fn unsupported_version_is_reported_in_the_error() {
     for (key, version) in [(0, 2), (0, 0), (0, 14), (1, 3), (1, 19), (22, 6), (27, 0), (61, 1)] {
         let refused = decode(&request_frame(key, version, &[0; 64]));
         assert!(matches!(refused, Err(WireError::UnsupportedVersion { api_key, version: v, .. })
@@ -56,23 +56,23 @@ fn versions_that_are_not_served_are_named() {
 }
 
 #[test]
-fn an_api_versions_of_an_unknown_version_is_answered_and_its_body_not_read() {
+fn unsupported_api_versions_version_is_accepted_without_reading_its_body() {
     for version in [6, 99, i16::MAX, -1, i16::MIN] {
-        // A body that is no body of ApiVersions in any version.
+        // This body is invalid in every version of ApiVersions.
         let request = decode(&request_frame(18, version, &[0xff; 9])).unwrap();
         assert_eq!(request, Request::ApiVersionsUnsupported);
     }
 }
 
 #[test]
-fn a_null_client_id_counts_as_empty() {
+fn null_client_id_is_decoded_as_empty() {
     let frame = client::encode_request(&Request::ApiVersionsUnsupported, 0, 3, None).unwrap();
     let decoded = decode_request(frame.slice(4..), &Limits::default()).unwrap();
     assert_eq!(&*decoded.header.client_id, "");
 }
 
 #[test]
-fn a_request_cut_anywhere_is_refused() {
+fn request_truncated_at_any_byte_is_rejected() {
     let mut random = Random(11);
     for (api, version) in every_version() {
         let body = canonical::request(api.key, version, &mut random);
@@ -83,9 +83,9 @@ fn a_request_cut_anywhere_is_refused() {
     }
 }
 
-/// Bodies whose first array is null where the schema has no null.
+/// Bodies whose first array is null although the schema does not allow it.
 const NULL_ARRAYS: &[(i16, i16, &[u8], &str)] = &[
-    // Metadata v0 asks for all topics with an empty array; null came with v1.
+    // Metadata v0 requests all topics with an empty array. Null was added in v1.
     (3, 0, &[0xff, 0xff, 0xff, 0xff], "topics"),
     // Produce v9: no transactional id, acks -1, 1000 ms, null topics.
     (0, 9, &[0, 0xff, 0xff, 0, 0, 3, 0xe8, 0, 0], "topic_data"),
@@ -98,7 +98,7 @@ const NULL_ARRAYS: &[(i16, i16, &[u8], &str)] = &[
 ];
 
 #[test]
-fn a_null_array_where_none_is_allowed_is_not_taken_for_an_empty_one() {
+fn null_in_non_nullable_array_is_rejected() {
     for (key, version, body, field) in NULL_ARRAYS {
         match decode(&request_frame(*key, *version, body)) {
             Err(WireError::BadShape { fault: ShapeFault::Null(name), .. }) => {
@@ -107,16 +107,16 @@ fn a_null_array_where_none_is_allowed_is_not_taken_for_an_empty_one() {
             other => panic!("api {key} v{version}: {other:?}"),
         }
     }
-    // Where it is allowed it is read as such.
+    // A nullable array decodes as `None`.
     let Request::Metadata(all) = decode(&request_frame(3, 1, &[0xff; 4])).unwrap() else {
-        panic!("another request")
+        panic!("unexpected request type")
     };
     assert_eq!(all.topics, None);
 }
 
 #[test]
-fn a_length_beyond_what_has_arrived_is_refused_at_once() {
-    // Two billion transactional ids, none of which follows.
+fn length_beyond_the_remaining_bytes_is_rejected() {
+    // Declares two billion transactional ids that are not in the body.
     let body = [0xff, 0xff, 0xff, 0xff, 0x07, 1, 1, 1];
     let refused = decode(&request_frame(65, 0, &body));
     assert!(matches!(
@@ -133,7 +133,7 @@ fn a_length_beyond_what_has_arrived_is_refused_at_once() {
 }
 
 #[test]
-fn more_elements_than_the_limit_are_refused() {
+fn element_count_above_the_limit_is_rejected() {
     // Three empty ids.
     let body = [4, 1, 1, 1, 0];
     let frame = request_frame(65, 0, &body);
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_request_never_panics(seed: u64, pick: usize, at: usize, with: u8) {
+    fn corrupted_request_never_panics(seed: u64, pick: usize, at: usize, with: u8) {
         let all: Vec<_> = every_version().collect();
         let (api, version) = all[pick % all.len()];
         let body = canonical::request(api.key, version, &mut Random(seed));
@@ -174,7 +174,7 @@ proptest! {
 }
 
 #[test]
-fn thousands_of_random_inputs_pass_the_fuzz_bodies() {
+fn fuzz_targets_pass_on_random_inputs() {
     let mut random = Random(12);
     let all: Vec<_> = every_version().collect();
     for _ in 0..4_000 {

@@ -1,4 +1,5 @@
-//! What is read is written back byte for byte, by the server's side and by the client's.
+//! Tests that decoding and re-encoding reproduces the same bytes, on both the broker and the client
+//! side.
 
 use std::vec;
 use std::vec::Vec;
@@ -46,7 +47,7 @@ fn response_round_trip(key: i16, version: i16, body: &[u8]) {
 }
 
 #[test]
-fn every_request_of_every_version_survives_the_round_trip() {
+fn every_request_version_round_trips() {
     let mut random = Random(1);
     for (api, version) in every_version() {
         for _ in 0..40 {
@@ -57,9 +58,9 @@ fn every_request_of_every_version_survives_the_round_trip() {
 }
 
 #[test]
-fn every_response_of_every_version_survives_the_round_trip() {
+fn every_response_version_round_trips() {
     let mut random = Random(2);
-    // TxnOffsetCommit keeps no throttle time and only known codes: it has a test of its own.
+    // TxnOffsetCommit drops the throttle time and unknown error codes, so it has its own test.
     for (api, version) in every_version().filter(|(api, _)| api.key != TXN_OFFSET_COMMIT) {
         for _ in 0..40 {
             let body = canonical::response(api.key, version, &mut random);
@@ -69,7 +70,7 @@ fn every_response_of_every_version_survives_the_round_trip() {
 }
 
 #[test]
-fn the_unstable_init_producer_id_is_served_only_when_asked_for() {
+fn unstable_init_producer_id_version_requires_opt_in() {
     let body = canonical::request(INIT_PRODUCER_ID, 6, &mut Random(3));
     let unstable = Limits { unstable_versions: true, ..Limits::default() };
     request_round_trip(INIT_PRODUCER_ID, 6, &body, &unstable);
@@ -91,7 +92,7 @@ fn bytes_after_the_body_are_tolerated() {
 }
 
 #[test]
-fn our_txn_offset_commit_reads_what_the_generated_one_reads() {
+fn txn_offset_commit_decoder_matches_the_generated_one() {
     let mut random = Random(5);
     for version in 0..=5 {
         let body = canonical::request(TXN_OFFSET_COMMIT, version, &mut random);
@@ -99,7 +100,9 @@ fn our_txn_offset_commit_reads_what_the_generated_one_reads() {
             TxnOffsetCommitRequestData::read(&mut Bytes::from(body.clone()), version).unwrap();
         let frame = request_frame(TXN_OFFSET_COMMIT, version, &body);
         let decoded = decode_request(frame, &Limits::default()).unwrap();
-        let Request::TxnOffsetCommit(ours) = decoded.request else { panic!("another request") };
+        let Request::TxnOffsetCommit(ours) = decoded.request else {
+            panic!("unexpected request type")
+        };
         assert_eq!(ours.producer_id, theirs.producer_id);
         assert_eq!(ours.generation_id, theirs.generation_id);
         assert_eq!(ours.topics.len(), theirs.topics.len());
@@ -126,7 +129,7 @@ fn txn_offset_commit_response(version: i16) -> TxnOffsetCommitResponse {
 }
 
 #[test]
-fn a_txn_offset_commit_answer_survives_the_round_trip_in_every_version() {
+fn txn_offset_commit_response_round_trips_in_every_version() {
     for version in 0..=6 {
         let response = Response::TxnOffsetCommit(txn_offset_commit_response(version));
         let mut out = BytesMut::new();
@@ -144,7 +147,7 @@ fn a_txn_offset_commit_answer_survives_the_round_trip_in_every_version() {
 }
 
 #[test]
-fn a_fetch_answer_equals_the_generated_encoding_however_its_records_are_cut() {
+fn fetch_encoding_matches_generated_encoder_for_any_buffer_split() {
     let mut random = Random(6);
     for version in 4..=18 {
         for _ in 0..60 {
@@ -159,7 +162,7 @@ fn a_fetch_answer_equals_the_generated_encoding_however_its_records_are_cut() {
             ours.reserve(at_most);
             let before = ours.as_ptr();
             response.write(&mut ours, version, &mut Shared::nothing()).unwrap();
-            assert_eq!(ours.as_ptr(), before, "the buffer moved while it was written");
+            assert_eq!(ours.as_ptr(), before, "the buffer was reallocated during encoding");
             assert!(ours.len() <= at_most);
             let mut theirs = BytesMut::new();
             whole.write(&mut theirs, version).unwrap();
@@ -178,7 +181,7 @@ fn cut(parts: &mut Vec<Bytes>, random: &mut Random) {
 
 proptest! {
     #[test]
-    fn any_seed_of_any_message_survives_the_round_trip(seed: u64, pick: usize) {
+    fn random_messages_round_trip(seed: u64, pick: usize) {
         let all: Vec<_> = every_version().collect();
         let (api, version) = all[pick % all.len()];
         let mut random = Random(seed);
@@ -191,7 +194,7 @@ proptest! {
 }
 
 #[test]
-fn a_fetch_in_pieces_is_the_fetch_in_one_piece_and_shares_what_is_large_or_in_files() {
+fn fetch_parts_match_contiguous_encoding_and_share_large_buffers() {
     let part = |bytes: usize| Bytes::from(vec![7; bytes]);
     let run = |length| FileRun { path: "t-0/0.log".into(), position: 0, length };
     let large = part(5_000);
@@ -207,7 +210,10 @@ fn a_fetch_in_pieces_is_the_fetch_in_one_piece_and_shares_what_is_large_or_in_fi
     filled.read_files(|run| Some(part(run.length as usize))).unwrap();
     for version in [4, 11, 12, 13, 16] {
         let (mut whole, mut out) = (BytesMut::new(), BytesMut::new());
-        assert!(encode_response(version, 7, &response, &mut whole).is_err(), "some is in files");
+        assert!(
+            encode_response(version, 7, &response, &mut whole).is_err(),
+            "file regions are unread"
+        );
         encode_response(version, 7, &filled, &mut whole).unwrap();
         let parts = encode_response_parts(version, 7, &response, &mut out).unwrap();
         let mut sent = parts.parts.concat();
@@ -221,12 +227,12 @@ fn a_fetch_in_pieces_is_the_fetch_in_one_piece_and_shares_what_is_large_or_in_fi
         let parts = parts.parts;
         let shared = parts.iter().filter(|part| part.as_ptr() == large.as_ptr()).count();
         assert_eq!(shared, 2);
-        assert!(parts.len() <= 5, "nothing small is a piece of its own");
+        assert!(parts.len() <= 5, "small buffers must be copied, not shared");
     }
 }
 
 #[test]
-fn an_answer_is_whole_only_with_all_that_is_in_files() {
+fn read_files_fails_unless_every_region_is_read_in_full() {
     let run = FileRun { path: "t-0/0.log".into(), position: 0, length: 3 };
     let records = vec![vec![vec![], vec![Bytes::from_static(b"de")]], vec![vec![]]];
     let files = vec![(1, run.clone()), (2, run.clone())];
@@ -236,7 +242,7 @@ fn an_answer_is_whole_only_with_all_that_is_in_files() {
     };
     let mut whole = answer();
     assert_eq!(whole.read_files(|_| Some(Bytes::from_static(b"abc"))), Ok(()));
-    let Response::Fetch(whole) = whole else { panic!("a Fetch") };
+    let Response::Fetch(whole) = whole else { panic!("expected a Fetch response") };
     let there: Vec<_> = whole.records.iter().flatten().map(|parts| parts.concat()).collect();
     assert_eq!(there, [&b""[..], b"abcde", b"abc"]);
     for short in [None, Some(Bytes::from_static(b"ab"))] {

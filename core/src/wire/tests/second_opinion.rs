@@ -1,4 +1,5 @@
-//! The `kafka-protocol` crate, generated independently, reads our bytes and writes the same.
+//! Cross-checks the schemas against the independently generated `kafka-protocol` crate, which must
+//! decode the generated bodies and re-encode them identically.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
@@ -8,7 +9,8 @@ use crate::wire::apis::PRODUCE;
 use crate::wire::shape::canonical;
 use crate::wire::shape::generate::Random;
 
-/// Requests whose version kafka-protocol 0.18 lists and cannot read: it lacks topic ids there.
+/// Request versions that kafka-protocol 0.18 lists but cannot decode, because it lacks their topic
+/// ids.
 const REQUEST_GAPS: &[(i16, i16)] = &[(8, 10), (9, 10)];
 
 fn knows(key: i16, version: i16) -> Option<ApiKey> {
@@ -18,7 +20,7 @@ fn knows(key: i16, version: i16) -> Option<ApiKey> {
 }
 
 #[test]
-fn another_library_agrees_on_every_request_it_knows() {
+fn kafka_protocol_crate_round_trips_every_request_it_supports() {
     let mut random = Random(21);
     let mut agreed = 0;
     for (api, version) in every_version().filter(|(api, _)| api.key != PRODUCE) {
@@ -31,7 +33,7 @@ fn another_library_agrees_on_every_request_it_knows() {
             let mut rest = Bytes::from(body.clone());
             let read = RequestKind::decode(key, &mut rest, version)
                 .unwrap_or_else(|error| panic!("{} v{version}: {error}", api.name));
-            assert!(rest.is_empty(), "{} v{version} leaves bytes", api.name);
+            assert!(rest.is_empty(), "{} v{version} has trailing bytes", api.name);
             let mut written = BytesMut::new();
             read.encode(&mut written, version).unwrap();
             assert_eq!(written, body, "{} v{version}", api.name);
@@ -42,7 +44,7 @@ fn another_library_agrees_on_every_request_it_knows() {
 }
 
 #[test]
-fn another_library_agrees_on_every_response_it_knows() {
+fn kafka_protocol_crate_round_trips_every_response_it_supports() {
     let mut random = Random(22);
     let mut agreed = 0;
     for (api, version) in every_version() {
@@ -52,7 +54,7 @@ fn another_library_agrees_on_every_response_it_knows() {
             let mut rest = Bytes::from(body.clone());
             let read = ResponseKind::decode(key, &mut rest, version)
                 .unwrap_or_else(|error| panic!("{} v{version}: {error}", api.name));
-            assert!(rest.is_empty(), "{} v{version} leaves bytes", api.name);
+            assert!(rest.is_empty(), "{} v{version} has trailing bytes", api.name);
             let mut written = BytesMut::new();
             read.encode(&mut written, version).unwrap();
             assert_eq!(written, body, "{} v{version}", api.name);

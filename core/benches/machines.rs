@@ -1,5 +1,6 @@
-//! `cargo bench -p verdict-core`: time and allocations of what the core does most. For how a broker
-//! feels there is `verdict bench`; this tells where its time went.
+//! Measures time and allocations on the core's hot paths. Run with `cargo bench -p verdict-core`.
+//!
+//! `verdict bench` measures a broker end to end. These benchmarks show where the time is spent.
 
 #[path = "../tests/support/mod.rs"]
 mod support;
@@ -18,7 +19,7 @@ fn main() {
     divan::main();
 }
 
-/// A node with a topic of so many partitions, and a producer of it.
+/// Starts a node, creates a topic with `partitions` partitions and initializes a producer.
 fn started(partitions: i32) -> (Driver, Writer) {
     let mut driver = Driver::start();
     driver.create_topic("t", partitions);
@@ -63,7 +64,9 @@ fn commit(bencher: Bencher<'_, '_>, partitions: i32) {
         let writer = Writer { producer_id, producer_epoch, base_sequence: 0 };
         driver.send(1, PRODUCE, produce("t", 0..partitions, writer, Some("tx")));
         let id = driver.send(1, END_TXN, end_txn("tx", writer));
-        let Some(Response::EndTxn(ended)) = driver.take(id) else { panic!("an EndTxn") };
+        let Some(Response::EndTxn(ended)) = driver.take(id) else {
+            panic!("expected an EndTxn response")
+        };
         (producer_id, producer_epoch) = (ended.producer_id, ended.producer_epoch);
     });
 }
@@ -105,7 +108,7 @@ fn encode_a_fetch(bencher: Bencher<'_, '_>) {
     let (mut driver, writer) = started(1);
     driver.send(1, PRODUCE, produce("t", 0..1, writer, None));
     let id = driver.send(1, FETCH, fetch("t", 0..1, 0, 0));
-    let response = driver.take(id).expect("an answer");
+    let response = driver.take(id).expect("the response is immediate");
     bencher.bench_local(|| {
         encode_response_parts(FETCH, 1, &response, &mut BytesMut::with_capacity(512))
     });

@@ -1,5 +1,5 @@
-//! Writes connections to begin with for the fuzz target `connection`:
-//! `cargo run -p verdict-core --example connection_corpus -- core/fuzz/corpus/connection 2000`.
+//! Writes a seed corpus for the `connection` fuzz target: `cargo run -p verdict-core --example
+//! connection_corpus -- core/fuzz/corpus/connection 2000`.
 
 use std::error::Error;
 use std::fs;
@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
-    let folder = PathBuf::from(args.next().ok_or("a folder is missing")?);
-    let count: u64 = args.next().ok_or("a count is missing")?.parse()?;
+    let folder = PathBuf::from(args.next().ok_or("missing argument: output directory")?);
+    let count: u64 = args.next().ok_or("missing argument: number of files")?.parse()?;
     fs::create_dir_all(&folder)?;
     for seed in 0..count {
         let name = folder.join(format!("seed-{seed}"));

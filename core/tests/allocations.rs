@@ -1,18 +1,19 @@
-//! How many allocations a request costs inside the node: the same on every machine and in every
-//! run, unlike time. A bound that fails has found a request that became dearer; one that can be
-//! lowered should be.
+//! Counts the allocations that the node makes per request. Unlike timings, the counts are the same
+//! on every machine and in every run. A failure means that a request became more expensive. Lower a
+//! limit when the count drops.
 
 mod support;
 
 use support::{Driver, END_TXN, FETCH, PRODUCE, Writer, assert_produced, end_txn, fetch, produce};
 use verdict_core::wire::{Request, Response};
 
-/// Requests before what is counted, so that buffers and maps have their sizes.
+/// Number of requests sent before counting starts, so that buffers and maps reach their
+/// steady-state size.
 const WARM_UP: i32 = 200;
-/// Requests that are counted.
+/// Number of requests counted.
 const COUNTED: i32 = 1_000;
 
-/// Allocations of the node for each of the requests that `next` makes.
+/// Returns the average number of allocations that the node makes per call of `next`.
 fn each(driver: &mut Driver, mut next: impl FnMut(&mut Driver, i32)) -> f64 {
     (0..WARM_UP).for_each(|i| next(driver, i));
     driver.meter = Some(|work| allocation_counter::measure(work).count_total);
@@ -24,7 +25,7 @@ fn each(driver: &mut Driver, mut next: impl FnMut(&mut Driver, i32)) -> f64 {
 
 fn ask(driver: &mut Driver, version: i16, request: Request) -> Response {
     let id = driver.send(1, version, request);
-    driver.take(id).expect("an answer at once")
+    driver.take(id).expect("the response is immediate")
 }
 
 #[track_caller]
@@ -44,19 +45,19 @@ fn produces(driver: &mut Driver, partitions: i32) -> f64 {
 }
 
 #[test]
-fn a_produce_of_one_batch() {
+fn single_batch_produce_is_within_the_allocation_limit() {
     assert_at_most("produce", produces(&mut Driver::start(), 1), 17.0);
 }
 
 #[test]
-fn each_further_partition_of_a_produce() {
+fn each_additional_produce_partition_is_within_the_allocation_limit() {
     let one = produces(&mut Driver::start(), 1);
     let eleven = produces(&mut Driver::start(), 11);
     assert_at_most("produce, each further partition", (eleven - one) / 10.0, 3.5);
 }
 
 #[test]
-fn a_produce_that_is_a_duplicate() {
+fn duplicate_produce_is_within_the_allocation_limit() {
     let mut driver = Driver::start();
     driver.create_topic("t", 1);
     let (producer_id, producer_epoch) = driver.init(None);
@@ -68,7 +69,7 @@ fn a_produce_that_is_a_duplicate() {
 }
 
 #[test]
-fn a_transaction_of_one_partition() {
+fn single_partition_transaction_is_within_the_allocation_limit() {
     let mut driver = Driver::start();
     driver.create_topic("t", 1);
     let (mut producer_id, mut producer_epoch) = driver.init(Some("tx"));
@@ -76,7 +77,7 @@ fn a_transaction_of_one_partition() {
         let writer = Writer { producer_id, producer_epoch, base_sequence: 0 };
         assert_produced(&ask(driver, PRODUCE, produce("t", 0..1, writer, Some("tx"))));
         let Response::EndTxn(ended) = ask(driver, END_TXN, end_txn("tx", writer)) else {
-            panic!("an EndTxn")
+            panic!("expected an EndTxn response")
         };
         assert_eq!(ended.error_code, 0);
         (producer_id, producer_epoch) = (ended.producer_id, ended.producer_epoch);
@@ -85,27 +86,29 @@ fn a_transaction_of_one_partition() {
 }
 
 #[test]
-fn a_fetch_of_one_partition() {
+fn single_partition_fetch_is_within_the_allocation_limit() {
     let mut driver = Driver::start();
     produces(&mut driver, 1);
     let found = each(&mut driver, |driver, i| {
         let request = fetch("t", 0..1, i64::from(i), 0);
-        let Response::Fetch(fetched) = ask(driver, FETCH, request) else { panic!("a Fetch") };
+        let Response::Fetch(fetched) = ask(driver, FETCH, request) else {
+            panic!("expected a Fetch response")
+        };
         assert!(!fetched.records[0][0].is_empty());
     });
     assert_at_most("fetch", found, 17.0);
 }
 
-/// A consumer waits for many partitions; a record comes to one of them that it cannot have yet.
-/// What that costs does not depend on how many partitions the consumer waits for.
+/// A `read_committed` fetch waits on many partitions, and one of them gets a record that is not yet
+/// stable. The cost must not depend on the number of partitions in the fetch.
 #[test]
-fn a_produce_past_a_consumer_that_waits_for_many_committed_partitions() {
+fn produce_cost_is_independent_of_the_size_of_a_delayed_fetch() {
     let cost = |partitions: i32| {
         let mut driver = Driver::start();
         driver.create_topic("t", partitions);
         let (producer_id, producer_epoch) = driver.init(Some("open"));
         let open = Writer { producer_id, producer_epoch, base_sequence: 0 };
-        // The transaction stays open: whatever is produced, the consumer goes on waiting.
+        // The transaction stays open, so the fetch keeps waiting whatever is produced.
         assert_produced(&ask(
             &mut driver,
             PRODUCE,
@@ -117,7 +120,7 @@ fn a_produce_past_a_consumer_that_waits_for_many_committed_partitions() {
             let writer = Writer { producer_id, producer_epoch, base_sequence };
             assert_produced(&ask(driver, PRODUCE, produce("t", 0..1, writer, None)));
         });
-        assert!(driver.take(waiting).is_none(), "it still waits");
+        assert!(driver.take(waiting).is_none(), "the fetch is still waiting");
         found
     };
     let (few, many) = (cost(1), cost(500));

@@ -1,9 +1,9 @@
-//! Malformed requests of every API, in virtual time: nothing panics, each is answered or closes
-//! its connection, the broker goes on serving, its memory stays flat, and what was acknowledged
-//! is still there.
+//! Sends malformed requests of every API, in virtual time. Checks that nothing panics, each request
+//! gets a response or closes its connection, the broker keeps serving, memory use stays flat, and
+//! acknowledged records survive.
 //!
-//! 300 requests of each API in CI; `VERDICT_BAD_REQUESTS=10000` sends more of each,
-//! `VERDICT_BAD_SEED` others.
+//! The default is 300 requests per API. Set `VERDICT_BAD_REQUESTS=10000` to send more, and
+//! `VERDICT_BAD_SEED` to generate different ones.
 
 mod support;
 
@@ -24,27 +24,29 @@ use verdict_core::wire::{
 };
 
 const REQUESTS: u64 = 300;
-/// The topic of the records that must survive. No request names it: names are drawn from others.
+/// The topic whose records must survive. The generator does not know this name, so no malformed
+/// request targets it.
 const KEPT: &str = "kept-by-a-name-that-no-request-has";
-/// A good request goes between so many bad ones.
+/// Number of malformed requests per valid request.
 const BAD_PER_GOOD: u64 = 50;
-/// How long a request that does not wait for others may take, in virtual ms.
+/// The timeout, in virtual milliseconds, for a request that is not expected to wait.
 const PATIENCE_MS: u64 = 60_000;
-/// What one request may take at its peak: a constant, and so many times its own size.
+/// A request's peak memory may be this constant plus `PEAK_PER_BYTE` times its size.
 const PEAK_BYTES: u64 = 4 << 20;
 const PEAK_PER_BYTE: u64 = 100;
-/// What the same requests once more may leave behind: caches of the sizes they have by then.
+/// The memory growth allowed when the same requests are repeated. Caches have reached their size by
+/// then.
 const GROWTH_BYTES: i64 = 256 << 10;
-/// Requests that may wait for other members, or for records, as long as their clients said:
-/// Fetch, JoinGroup, SyncGroup.
+/// APIs that may wait for records or other group members for as long as the client requested:
+/// Fetch, JoinGroup and SyncGroup.
 const MAY_WAIT: [i16; 3] = [1, 11, 14];
 
-#[expect(clippy::disallowed_methods, reason = "how much a test does is no setting of the broker")]
+#[expect(clippy::disallowed_methods, reason = "the variable configures the test, not the broker")]
 fn from_environment(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
+    std::env::var(name).map_or(default, |text| text.parse().expect("the variable must be a number"))
 }
 
-/// A broker, someone who behaves, and a count of how requests ended.
+/// A broker, a well-behaved producer, and counts of request outcomes.
 struct World {
     driver: Driver,
     known: Known,
@@ -101,7 +103,7 @@ impl World {
         self.next_conn += 1;
     }
 
-    /// What the adapter does with a frame, and that it ends as it may.
+    /// Handles a frame as the server would, and checks its outcome and peak memory.
     fn bad(&mut self, api: &ApiRange, frame: Vec<u8>) {
         let bytes = frame.len() as u64;
         let frame = Bytes::from(frame);
@@ -110,7 +112,7 @@ impl World {
         self.peak_bytes = self.peak_bytes.max(info.bytes_max);
         assert!(
             info.bytes_max <= PEAK_BYTES + PEAK_PER_BYTE * bytes,
-            "{}: a frame of {bytes} bytes took {} at its peak: {shown:02x?}",
+            "{}: a frame of {bytes} bytes used {} bytes at its peak: {shown:02x?}",
             api.name,
             info.bytes_max
         );
@@ -140,36 +142,40 @@ impl World {
                 self.count("waiting");
                 self.close();
             }
-            None => panic!("{} is never answered: {frame:02x?}", api.name),
+            None => panic!("{} never completed: {frame:02x?}", api.name),
         }
         assert!(self.driver.faults.is_empty(), "{}: {:?}", api.name, self.driver.faults);
     }
 
-    /// A record is written and acknowledged.
+    /// Produces one record and checks that it is acknowledged.
     fn good(&mut self) {
         let request = produce(KEPT, 0..1, self.writer, None);
         let Response::Produce(answer) = self.driver.ask(PRODUCE, request) else { panic!() };
         let partition = &answer.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, 0, "{partition:?}");
-        assert_eq!(partition.base_offset, i64::from(self.writer.base_sequence), "no gap, no more");
+        assert_eq!(
+            partition.base_offset,
+            i64::from(self.writer.base_sequence),
+            "the log has no gaps or extra records"
+        );
         self.writer.base_sequence += 1;
     }
 
-    /// Everything that was acknowledged can be read.
+    /// Asserts that all acknowledged records can be read.
     fn assert_kept(&mut self) {
         let mut offset = 0;
         while offset < i64::from(self.writer.base_sequence) {
             let asked = self.driver.ask(FETCH, fetch(KEPT, 0..1, offset, 0));
-            let Response::Fetch(answer) = asked else { panic!("a Fetch") };
+            let Response::Fetch(answer) = asked else { panic!("expected a Fetch response") };
             let read: i64 = answer
                 .records
                 .iter()
                 .flatten()
                 .flatten()
                 .flat_map(|part| verdict_core::batch::batches(part.clone()))
-                .map(|batch| i64::from(batch.expect("a whole batch").header().record_count))
+                .map(|batch| i64::from(batch.expect("the batch is complete").header().record_count))
                 .sum();
-            assert!(read > 0, "nothing at {offset} of {}", self.writer.base_sequence);
+            assert!(read > 0, "no records at offset {offset} of {}", self.writer.base_sequence);
             offset += read;
         }
     }
@@ -187,7 +193,7 @@ impl World {
     }
 }
 
-/// Bytes that something leaves behind, files aside.
+/// Returns the heap growth caused by `work`, excluding the in-memory files.
 fn growth(world: &mut World, work: impl FnOnce(&mut World)) -> i64 {
     let before = world.driver.files.held_bytes() as i64;
     let left = allocation_counter::measure(|| work(world)).bytes_current;
@@ -195,20 +201,20 @@ fn growth(world: &mut World, work: impl FnOnce(&mut World)) -> i64 {
 }
 
 #[test]
-fn malformed_requests_of_every_api_are_answered_or_close_their_connection() {
+fn malformed_requests_of_every_api_get_a_response_or_a_disconnect() {
     let requests = from_environment("VERDICT_BAD_REQUESTS", REQUESTS);
     let seed = from_environment("VERDICT_BAD_SEED", 1);
     let mut world = World::start();
-    println!("api, growth in the second pass, peak of a request, how they ended");
+    println!("api, growth in the second pass, peak per request, outcomes");
     for api in APIS {
-        // What the requests create is there after the first pass; the same ones add nothing.
+        // The first pass creates whatever these requests create, so the second should add nothing.
         let seed = seed.wrapping_mul(1_000).wrapping_add(api.key.unsigned_abs().into());
         world.pass(api, seed, requests);
         let grown = growth(&mut world, |world| world.pass(api, seed, requests));
         let (ended, peak) = (std::mem::take(&mut world.ended), world.peak_bytes);
         world.peak_bytes = 0;
         println!("{} {grown} {peak} {ended:?}", api.name);
-        assert!(grown <= GROWTH_BYTES, "{}: {grown} bytes stay behind", api.name);
+        assert!(grown <= GROWTH_BYTES, "{}: memory grew by {grown} bytes", api.name);
         world.assert_kept();
     }
     world.driver = world.driver.crashed();
@@ -217,7 +223,7 @@ fn malformed_requests_of_every_api_are_answered_or_close_their_connection() {
 }
 
 #[test]
-fn malformed_requests_in_any_order_are_answered_or_close_their_connection() {
+fn malformed_requests_in_any_order_get_a_response_or_a_disconnect() {
     let requests = from_environment("VERDICT_BAD_REQUESTS", REQUESTS) * 10;
     let seed = from_environment("VERDICT_BAD_SEED", 1);
     let mut world = World::start();
@@ -237,9 +243,10 @@ fn malformed_requests_in_any_order_are_answered_or_close_their_connection() {
     world.assert_kept();
 }
 
-/// Found by malformed requests: the coordinators of these partitions were never loaded again.
+/// Regression test, found by malformed requests: the coordinators of these partitions never
+/// finished loading.
 #[test]
-fn markers_in_the_logs_of_coordinators_do_not_end_their_loading() {
+fn markers_in_coordinator_logs_do_not_prevent_loading() {
     let mut world = World::start();
     let topic = |name: &str| {
         WritableTxnMarkerTopic::default()
@@ -257,10 +264,9 @@ fn markers_in_the_logs_of_coordinators_do_not_end_their_loading() {
     assert!(world.driver.faults.is_empty(), "{:?}", world.driver.faults);
 }
 
-/// What the generator is worth: most requests that are not broken get an answer, and every API
-/// is among them.
+/// Checks the generator: every well-formed request that it produces decodes as the intended API.
 #[test]
-fn sound_requests_of_every_version_are_read() {
+fn well_formed_generated_requests_decode_for_every_api() {
     let world = World::start();
     let mut hostile = Hostile::new(7, world.known.clone());
     for api in APIS {

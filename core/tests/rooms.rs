@@ -1,15 +1,16 @@
-//! Imports of the core run one way: no circle between folders, none of more than three files inside
-//! one. A module may name those around it: what it adds methods to is defined there.
+//! Checks the module layering of the core: no import cycle spans directories, and no cycle within a
+//! directory has more than three files. A module may import its ancestors, because they define the
+//! types that it adds methods to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// What each module imports, by the modules' paths (`store::log::segment`).
+/// The modules that each module imports, by module path (`store::log::segment`).
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// The source of every module below a folder, without tests.
+/// Collects the source of every module under a directory, excluding tests.
 fn sources(folder: &Path, path: &[&str], found: &mut BTreeMap<String, String>) {
-    for entry in std::fs::read_dir(folder).expect("the sources are here") {
+    for entry in std::fs::read_dir(folder).expect("the source directory exists") {
         let entry = entry.expect("readable").path();
         let name = entry.file_stem().and_then(|name| name.to_str()).expect("UTF-8");
         if name.contains("test") {
@@ -21,19 +22,22 @@ fn sources(folder: &Path, path: &[&str], found: &mut BTreeMap<String, String>) {
         } else {
             let module = if matches!(name, "mod" | "lib") { path } else { &own };
             let text = std::fs::read_to_string(&entry).expect("readable");
-            let text = text.split("#[cfg(test)]\nmod tests {").next().expect("a first part");
+            let text = text
+                .split("#[cfg(test)]\nmod tests {")
+                .next()
+                .expect("split yields at least one part");
             found.insert(module.join("::"), text.to_owned());
         }
     }
 }
 
-/// The paths of a `use`, with its braces multiplied out.
+/// Expands the braces of a `use` tree into full paths.
 fn paths(prefix: &str, tree: &str, found: &mut Vec<String>) {
     let tree = tree.trim();
     let Some((head, rest)) = tree.split_once('{') else {
         return found.push(format!("{prefix}{tree}"));
     };
-    let group = rest.strip_suffix('}').expect("braces are closed");
+    let group = rest.strip_suffix('}').expect("the braces are balanced");
     let (mut depth, mut start) = (0, 0);
     for (at, character) in group.char_indices().chain([(group.len(), ',')]) {
         match character {
@@ -51,11 +55,11 @@ fn paths(prefix: &str, tree: &str, found: &mut Vec<String>) {
     }
 }
 
-/// The names that each module has from elsewhere, and the paths that it has them by.
+/// For each module, the names that it imports and their paths.
 type Names = BTreeMap<String, BTreeMap<String, String>>;
 
-/// The module that a path leads into, seen from another: where the name is defined, not where it is
-/// handed on. `None` for what is not the core's.
+/// Resolves a path used in module `from` to the module that defines the name, following re-exports.
+/// Returns `None` for paths outside this crate.
 fn target(from: &str, path: &str, names: &Names) -> Option<String> {
     let mut base: Vec<&str> = from.split("::").filter(|part| !part.is_empty()).collect();
     let mut parts = path.split("::").map(str::trim).peekable();
@@ -122,9 +126,9 @@ fn reachable<'a>(from: &'a str, imports: &'a Imports) -> BTreeSet<&'a str> {
 }
 
 #[test]
-fn imports_run_one_way_between_the_rooms_of_the_core() {
+fn core_modules_have_no_import_cycles_across_directories() {
     let imports = imports();
-    assert!(imports.len() > 150, "the modules are found: {}", imports.len());
+    assert!(imports.len() > 150, "too few modules found: {}", imports.len());
     let reach: BTreeMap<&str, BTreeSet<&str>> =
         imports.keys().map(|module| (module.as_str(), reachable(module, &imports))).collect();
     let folder =
@@ -133,12 +137,12 @@ fn imports_run_one_way_between_the_rooms_of_the_core() {
         let circle: Vec<&str> =
             reached.iter().copied().filter(|other| reach[other].contains(module)).collect();
         let folders: BTreeSet<String> = circle.iter().map(|module| folder(module)).collect();
-        assert!(circle.len() <= 3 && folders.len() <= 1, "these import each other: {circle:?}");
+        assert!(circle.len() <= 3 && folders.len() <= 1, "import cycle: {circle:?}");
     }
 }
 
 #[test]
-fn the_paths_of_a_use_are_found_in_its_braces() {
+fn use_tree_braces_are_expanded_to_paths() {
     let mut found = Vec::new();
     paths("", "crate::a::{self, b::{C, D}, e}", &mut found);
     assert_eq!(found, ["crate::a::self", "crate::a::b::C", "crate::a::b::D", "crate::a::e"]);

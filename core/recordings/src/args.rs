@@ -1,13 +1,13 @@
-//! The words of a step: in order, by name, and the version of the request.
+//! Parses the arguments of a step: positional arguments, named arguments and the request version.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// What is wrong with a step, for people.
+/// A human-readable description of an invalid step.
 pub type Fault = String;
 
-/// The words behind a verb, taken one by one; what nobody takes is a fault.
+/// The arguments of a step. They are consumed one by one, and an unconsumed argument is an error.
 #[derive(Clone, Debug, Default)]
 pub struct Args<'a> {
     words: VecDeque<&'a str>,
@@ -15,10 +15,10 @@ pub struct Args<'a> {
     version: Option<i16>,
 }
 
-/// A topic's name and a partition's index, as in `t-0`.
+/// A topic name and partition index, written as `t-0`.
 pub type Place<'a> = (&'a str, i32);
 
-/// Reads `t-0`.
+/// Parses a topic partition such as `t-0`.
 #[must_use]
 pub fn place(word: &str) -> Option<Place<'_>> {
     let (topic, index) = word.rsplit_once('-')?;
@@ -30,7 +30,8 @@ fn version(word: &str) -> Option<i16> {
 }
 
 impl<'a> Args<'a> {
-    /// Sorts words: `v5` is a version, `a=b` goes by name, the rest by order. `""` is empty.
+    /// Classifies the arguments: `v5` is the version, `a=b` is named, and the rest are positional.
+    /// `""` is the empty string.
     pub fn new(words: impl IntoIterator<Item = &'a str>) -> Self {
         let mut args = Self::default();
         for word in words {
@@ -45,21 +46,21 @@ impl<'a> Args<'a> {
         args
     }
 
-    /// The version of the request.
+    /// Returns the request version, or `default` if the step gives none.
     #[must_use]
     pub fn version(&self, default: i16) -> i16 {
         self.version.unwrap_or(default)
     }
 
-    /// The next word.
+    /// Takes the next positional argument.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails if no positional argument is left.
     pub fn word(&mut self, what: &str) -> Result<&'a str, Fault> {
         self.words.pop_front().ok_or_else(|| format!("{what} is missing"))
     }
 
-    /// The first word that `is` likes.
+    /// Takes the first positional argument for which `is` returns `Some`.
     pub fn find<T>(&mut self, is: impl Fn(&'a str) -> Option<T>) -> Option<T> {
         let (at, found) =
             self.words.iter().enumerate().find_map(|(at, word)| Some((at, is(word)?)))?;
@@ -67,10 +68,10 @@ impl<'a> Args<'a> {
         Some(found)
     }
 
-    /// All words that `is` likes, at least one.
+    /// Takes all positional arguments for which `is` returns `Some`.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails if no argument matches.
     pub fn all<T>(
         &mut self,
         what: &str,
@@ -80,15 +81,15 @@ impl<'a> Args<'a> {
         if found.is_empty() { Err(format!("{what} is missing")) } else { Ok(found) }
     }
 
-    /// Whether a word is there.
+    /// Takes the positional argument `flag` and returns whether it was present.
     pub fn flag(&mut self, flag: &str) -> bool {
         self.find(|word| (word == flag).then_some(())).is_some()
     }
 
-    /// The value of a name, read as a `T`.
+    /// Takes the named argument `name` and parses it as a `T`.
     ///
     /// # Errors
-    /// The value is no `T`.
+    /// Fails if the value cannot be parsed.
     pub fn named<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, Fault>
     where
         T::Err: Display,
@@ -97,19 +98,19 @@ impl<'a> Args<'a> {
         value.parse().map(Some).map_err(|error| format!("{name}={value}: {error}"))
     }
 
-    /// What is left of the names.
+    /// Takes all remaining named arguments.
     pub fn rest(&mut self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         std::mem::take(&mut self.named).into_iter()
     }
 
-    /// Ends the reading.
+    /// Checks that all arguments were consumed.
     ///
     /// # Errors
-    /// A word that nobody took.
+    /// Returns an error that names the first unconsumed argument.
     pub fn finish(self) -> Result<(), Fault> {
         let named = self.named.iter().map(|(name, value)| format!("{name}={value}"));
         match self.words.iter().map(ToString::to_string).chain(named).next() {
-            Some(word) => Err(format!("{word:?} means nothing here")),
+            Some(word) => Err(format!("unexpected argument {word:?}")),
             None => Ok(()),
         }
     }
@@ -120,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_go_by_kind_and_what_is_left_is_a_fault() {
+    fn arguments_are_classified_and_leftovers_are_rejected() {
         let mut args = Args::new("tx t-0 t-1 once seq=4 v11 odd".split(' '));
         assert_eq!(args.version(3), 11);
         assert!(args.flag("once"));
@@ -128,12 +129,12 @@ mod tests {
         assert_eq!(args.word("an id"), Ok("tx"));
         assert_eq!(args.named::<i32>("seq"), Ok(Some(4)));
         assert_eq!(args.named::<i32>("gen"), Ok(None));
-        assert_eq!(args.finish(), Err("\"odd\" means nothing here".to_owned()));
+        assert_eq!(args.finish(), Err("unexpected argument \"odd\"".to_owned()));
     }
 
     #[test]
-    fn a_value_of_the_wrong_kind_names_itself() {
-        let fault = Args::new(["seq=x"]).named::<i32>("seq").expect_err("x is no number");
+    fn parse_error_names_the_invalid_argument() {
+        let fault = Args::new(["seq=x"]).named::<i32>("seq").expect_err("x is not a number");
         assert!(fault.starts_with("seq=x: "), "{fault}");
     }
 }

@@ -1,16 +1,17 @@
-//! What Apache Kafka answers, as text files, and whether Verdict answers the same.
+//! Conformance tests that compare Verdict's responses with responses recorded from Apache Kafka.
 //!
-//! A [`Recording`] is a conversation: requests of a few named connections, each with the answer
-//! that Apache Kafka 4.4.0 gave. [`run()`] holds it with a [`peer::Peer`], which is a bare node in
-//! virtual time or anything that listens on a socket. Rules that hold here:
+//! A [`Recording`] is a text file of requests on named connections, each with the response from
+//! Apache Kafka 4.4.0. [`run()`] replays it against a [`peer::Peer`]: either an in-process node in
+//! virtual time or a broker reached over TCP.
 //!
-//! * a line says what goes over the wire, and nothing else does but what [`run()`] names: finding
-//!   coordinators, waiting for topics and for ends of transactions, asking again while busy;
-//! * what differs from run to run has a name ([`names`]) or is left out: ids, times, hosts,
-//!   coordinator epochs, texts;
-//! * answers are compared as text, so that what a file says is what is compared.
+//! * Each line describes what is sent on the wire. The only other requests are those listed in
+//!   [`mod@run`]: coordinator lookups, waits for topic creation and transaction completion, and
+//!   retries while the broker is busy.
+//! * Values that vary between runs (ids, times, hosts, coordinator epochs, error messages) are
+//!   replaced by symbolic names ([`names`]) or omitted.
+//! * Responses are compared as text, so the file shows exactly what is compared.
 //!
-//! `docs/manual/recordings.md` tells how a file is read and written.
+//! `docs/manual/recordings.md` describes the file format.
 
 pub mod args;
 pub mod format;

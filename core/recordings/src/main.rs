@@ -1,5 +1,5 @@
-//! `verdict-recordings`: records answers anew, compares a running broker with them, and replays
-//! them on a bare node.
+//! `verdict-recordings`: records responses from a running broker, compares a running broker with
+//! the recordings, and replays the recordings against an in-process node.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -9,11 +9,11 @@ use verdict_recordings::format::Line;
 use verdict_recordings::peer::{NodePeer, Peer, Restart, Restarter, SocketPeer};
 use verdict_recordings::{Recording, run, settings};
 
-/// Where recordings are.
+/// The directory that contains the recordings.
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios/recordings");
 
 #[derive(Parser)]
-#[command(about = "Answers recorded from Apache Kafka")]
+#[command(about = "Records responses from Apache Kafka and compares brokers against them")]
 struct Cli {
     #[command(subcommand)]
     command: What,
@@ -21,37 +21,37 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum What {
-    /// Writes the answers of a running Apache Kafka into the files, and shows what changed.
+    /// Record the responses of a running Apache Kafka broker into the files and print what changed.
     Record(Broker),
-    /// Shows where a running Apache Kafka answers otherwise than the files say.
+    /// Print the responses of a running Apache Kafka broker that differ from the recordings.
     Check(Broker),
-    /// Shows where a bare node of Verdict answers otherwise than the files say.
+    /// Print the responses of an in-process Verdict node that differ from the recordings.
     Replay {
-        /// Writes what differs into the files, as Verdict's better answers.
+        /// Write the differences into the files as intentional deviations from Kafka.
         #[arg(long)]
         better: bool,
-        /// The recordings; all when none is named.
+        /// Recording files (default: all).
         files: Vec<PathBuf>,
     },
-    /// Prints the settings that the broker is to be started with.
+    /// Print the broker configuration that the recordings require.
     Settings {
-        /// The recordings; all when none is named.
+        /// Recording files (default: all).
         files: Vec<PathBuf>,
     },
 }
 
 #[derive(Args)]
 struct Broker {
-    /// Where the broker listens.
+    /// Address of the broker, as HOST:PORT.
     #[arg(long)]
     bootstrap: String,
-    /// Stops that very broker and starts it again.
+    /// Shell command that stops the broker cleanly and starts it again.
     #[arg(long)]
     restart_cmd: Option<String>,
-    /// Kills that very broker and starts it again.
+    /// Shell command that kills the broker and starts it again.
     #[arg(long)]
     crash_cmd: Option<String>,
-    /// The recordings; all when none is named.
+    /// Recording files (default: all).
     files: Vec<PathBuf>,
 }
 
@@ -95,14 +95,15 @@ fn read(path: &Path) -> Result<Recording, Fault> {
     Ok(Recording::parse(&name, &text)?)
 }
 
-/// Runs a shell command that restarts the broker; `$SNAPSHOTS` tells it what is to become of them.
+/// Returns a callback that runs the shell command to restart the broker. `$SNAPSHOTS` is set to
+/// the change that the command must make to the producer snapshots.
 fn restarter(broker: &Broker) -> Restarter<'_> {
     Box::new(|how, snapshots| {
         let command = match how {
             Restart::Clean => &broker.restart_cmd,
             Restart::Crash => &broker.crash_cmd,
         };
-        let command = command.as_ref().ok_or("nobody said how")?;
+        let command = command.as_ref().ok_or("--restart-cmd or --crash-cmd is not set")?;
         let status =
             Command::new("sh").args(["-c", command]).env("SNAPSHOTS", snapshots.word()).status();
         let status = status.map_err(|e| e.to_string())?;
@@ -115,7 +116,7 @@ fn with_broker(broker: &Broker, write: bool) -> Result<usize, Fault> {
     for path in files_or_all(broker.files.clone())? {
         let recording = read(&path)?;
         if recording.restarts() && (broker.restart_cmd.is_none() || broker.crash_cmd.is_none()) {
-            println!("{}: left out, as it restarts the broker", path.display());
+            println!("{}: skipped because it needs --restart-cmd and --crash-cmd", path.display());
             continue;
         }
         let mut peer = SocketPeer::new(broker.bootstrap.clone(), Some(restarter(broker)));

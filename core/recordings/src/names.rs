@@ -1,8 +1,8 @@
-//! What differs from run to run, and the words that stand for it.
+//! Maps values that vary between runs to stable symbolic names.
 //!
-//! Producer ids are P1, P2, … and members M1, M2, … in the order in which they appear. Topics,
-//! groups and transactional ids get a suffix, so that runs on one broker do not meet. Times count
-//! from the begin of the run.
+//! Producer ids become P1, P2, … and member ids M1, M2, … in order of appearance. Topic names,
+//! group ids and transactional ids get a suffix, so that runs against the same broker do not
+//! collide. Times are relative to the start of the run.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +11,22 @@ use verdict_core::types::TopicId;
 
 use crate::args::Fault;
 
-/// The smallest producer id that a file may make up; brokers do not get this far.
+/// The smallest literal producer id that a recording may use. Brokers never allocate ids this high.
 const MADE_UP: i64 = 900_000_000;
 
-/// What is shown of a batch.
+/// The level of detail at which fetched batches are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Looks {
-    /// That it is there, and whose it is.
+    /// Each batch and its producer.
     #[default]
     Batches,
-    /// Its records, without control records.
+    /// The records, excluding control records.
     Records,
-    /// The bytes of control records, and what is in the header for them.
+    /// The bytes of control records and the related batch header fields.
     Bytes,
 }
 
-/// What the words of one run stand for.
+/// The symbolic names of one run and their values.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     suffix: String,
@@ -34,59 +34,60 @@ pub struct Names {
     producers: Vec<i64>,
     members: Vec<String>,
     topic_ids: BTreeMap<String, TopicId>,
-    /// Whether requests default to the versions of clients before KIP-890's second part.
+    /// Whether requests default to the versions that clients used before KIP-890 part 2.
     pub classic: bool,
-    /// What is shown of the batches that are read.
+    /// The level of detail at which fetched batches are printed.
     pub looks: Looks,
-    /// The newest epoch of a transaction coordinator that an answer showed.
+    /// The highest transaction coordinator epoch seen in a response.
     pub coordinator_epoch: i32,
 }
 
-/// Makes a string for the wire.
+/// Converts `text` to a protocol string.
 #[must_use]
 pub fn wire(text: &str) -> KafkaString {
     KafkaString::from(text.to_owned())
 }
 
 impl Names {
-    /// No names yet. Files see `name` where the broker sees `name` and `suffix`.
+    /// Creates an empty mapping. `suffix` is appended to the names sent to the broker.
     #[must_use]
     pub fn new(suffix: &str, start_ms: i64) -> Self {
         Self { suffix: suffix.to_owned(), start_ms, ..Self::default() }
     }
 
-    /// The broker's name of a topic, group or transactional id.
+    /// Returns the broker-side name of a topic, group or transactional id.
     #[must_use]
     pub fn outside(&self, name: &str) -> KafkaString {
         let is_ours = !name.is_empty() && !name.starts_with("__");
         if is_ours { wire(&format!("{name}{}", self.suffix)) } else { wire(name) }
     }
 
-    /// The file's name for a broker's; `None` when it is of another run.
+    /// Returns the name that the recording uses for a broker-side name, or `None` if it belongs to
+    /// another run.
     #[must_use]
     pub fn inside<'a>(&self, name: &'a str) -> Option<&'a str> {
         if name.starts_with("__") { Some(name) } else { name.strip_suffix(self.suffix.as_str()) }
     }
 
-    /// The same, where names of other runs cannot be.
+    /// Like [`Self::inside`], but returns a name without the suffix unchanged.
     #[must_use]
     pub fn own<'a>(&self, name: &'a str) -> &'a str {
         self.inside(name).unwrap_or(name)
     }
 
-    /// A time (ms) as the broker has it.
+    /// Converts a time relative to the start of the run to a Unix timestamp, in milliseconds.
     #[must_use]
     pub const fn time_ms(&self, since_start_ms: i64) -> i64 {
         self.start_ms.saturating_add(since_start_ms)
     }
 
-    /// A time (ms) as the file has it.
+    /// Converts a Unix timestamp to a time relative to the start of the run, in milliseconds.
     #[must_use]
     pub const fn since_start_ms(&self, time_ms: i64) -> i64 {
         time_ms.saturating_sub(self.start_ms)
     }
 
-    /// Names a producer id.
+    /// Returns the symbolic name of a producer id, assigning one if necessary.
     pub fn producer(&mut self, id: i64) -> String {
         if !(0..MADE_UP).contains(&id) {
             return if id == -1 { "none".to_owned() } else { id.to_string() };
@@ -98,36 +99,40 @@ impl Names {
         format!("P{}", at + 1)
     }
 
-    /// The id behind `P1`, `none`, or a number that the file makes up.
+    /// Resolves `P1`, `none` or a literal number to a producer id.
     ///
     /// # Errors
-    /// No answer showed such a producer, or it is none.
+    /// Fails if no response has contained that producer, or if `word` is not a valid producer id.
     pub fn producer_id(&self, word: &str) -> Result<i64, Fault> {
         if word == "none" {
             return Ok(-1);
         }
         if let Some(number) = word.strip_prefix('P').and_then(|n| n.parse::<usize>().ok()) {
             let known = number.checked_sub(1).and_then(|at| self.producers.get(at));
-            return known.copied().ok_or_else(|| format!("no answer showed {word} so far"));
+            return known
+                .copied()
+                .ok_or_else(|| format!("{word} has not appeared in a response yet"));
         }
         match word.parse() {
             Ok(id) if !(0..MADE_UP).contains(&id) => Ok(id),
-            Ok(_) => Err(format!("{word}: producer ids that are made up begin at {MADE_UP}")),
-            Err(_) => Err(format!("{word} is no producer")),
+            Ok(_) => Err(format!("{word}: literal producer ids must be at least {MADE_UP}")),
+            Err(_) => Err(format!("invalid producer id {word}")),
         }
     }
 
-    /// Reads `P1/0`, a producer and its epoch.
+    /// Parses a producer and its epoch, such as `P1/0`.
     ///
     /// # Errors
-    /// It is no such pair.
+    /// Fails if `word` is malformed or the producer is unknown.
     pub fn writer(&self, word: &str) -> Result<(i64, i16), Fault> {
-        let pair = word.split_once('/').ok_or_else(|| format!("{word} is no P1/0"))?;
+        let pair = word
+            .split_once('/')
+            .ok_or_else(|| format!("expected a producer and epoch such as P1/0, got {word}"))?;
         let epoch = pair.1.parse().map_err(|error| format!("{word}: {error}"))?;
         Ok((self.producer_id(pair.0)?, epoch))
     }
 
-    /// Names a member.
+    /// Returns the symbolic name of a member id, assigning one if necessary.
     pub fn member(&mut self, id: &str) -> String {
         if id.is_empty() {
             return "none".to_owned();
@@ -139,30 +144,30 @@ impl Names {
         format!("M{}", at + 1)
     }
 
-    /// The id behind `M1`, or a word that the file makes up.
+    /// Resolves `M1` to a member id. Any other word is used as a literal id.
     ///
     /// # Errors
-    /// No answer showed such a member.
+    /// Fails if no response has contained that member.
     pub fn member_id(&self, word: &str) -> Result<KafkaString, Fault> {
         let Some(number) = word.strip_prefix('M').and_then(|n| n.parse::<usize>().ok()) else {
             return Ok(wire(word));
         };
         let known = number.checked_sub(1).and_then(|at| self.members.get(at));
-        known.map(|id| wire(id)).ok_or_else(|| format!("no answer showed {word} so far"))
+        known.map(|id| wire(id)).ok_or_else(|| format!("{word} has not appeared in a response yet"))
     }
 
-    /// Keeps the id of a topic.
+    /// Records the id of a topic.
     pub fn learn_topic(&mut self, name: &str, id: TopicId) {
         self.topic_ids.insert(name.to_owned(), id);
     }
 
-    /// The id of a topic; one that no topic has when it was not created.
+    /// Returns the id of a topic, or an unused id if the topic was not created.
     #[must_use]
     pub fn topic_id(&self, name: &str) -> TopicId {
         self.topic_ids.get(name).copied().unwrap_or(TopicId(u128::MAX))
     }
 
-    /// The topic of an answer, which has a name or an id.
+    /// Returns the recording's name for a topic that a response identifies by name or by id.
     #[must_use]
     pub fn topic(&self, name: &str, id: TopicId) -> String {
         if !name.is_empty() {
@@ -192,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_other_runs_are_not_ours() {
+    fn names_from_other_runs_are_not_resolved() {
         let names = Names::new(".7", 0);
         assert_eq!(names.outside("t").as_str(), "t.7");
         assert_eq!(names.outside("__transaction_state").as_str(), "__transaction_state");

@@ -1,10 +1,16 @@
-//! A recording held with a broker.
+//! Replays a recording against a broker.
 //!
-//! Beside the steps of the file goes over the wire only what makes answers the same in every run:
-//! the coordinator of an id or group is looked for before it is first asked; a topic is waited for
-//! until it has a leader; a request is repeated while the answer says that the broker is busy, and
-//! after EndTxn the end of the transaction is waited for, and after UpdateFeatures the level. With `once` a step goes out once and
-//! nothing is waited for; with `later` its answer is read by the step `answer`.
+//! Besides the steps in the file, the runner sends only the requests needed to make responses
+//! deterministic:
+//!
+//! * It looks up the coordinator of a transactional id or group before the first request for it.
+//! * It waits until a new topic has a leader.
+//! * It retries a request while the response says that the broker is busy.
+//! * After EndTxn it waits for the transaction to complete, and after UpdateFeatures for the new
+//!   feature level.
+//!
+//! A step with `once` is sent once, without retries or waits. The response to a step with `later`
+//! is read by a subsequent `answer` step.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,22 +24,21 @@ use crate::names::Names;
 use crate::peer::{Answer, Peer, Restart, Snapshots};
 use crate::verbs::{self, Call};
 
-/// The flag of a step that is not repeated.
+/// Step flag that disables retries.
 const ONCE: &str = "once";
-/// The flag of a step whose answer is read by another.
+/// Step flag that defers reading the response to an `answer` step.
 const LATER: &str = "later";
-/// The name of how many times a step is asked, one after the other; the first answer and the last
-/// are shown.
+/// Prefix of the argument that repeats a step. The first and last responses are printed.
 const TIMES: &str = "times=";
-/// The connection of what no step asks for.
+/// Name of the connection used for the runner's own requests.
 const HIDDEN: &str = "";
-/// How long a broker may be busy.
+/// How long to retry while the broker is busy.
 const PATIENCE_MS: u64 = 10_000;
-/// The same while it loads what it has written.
+/// The retry timeout after a restart, while the broker loads its state.
 const PATIENCE_AFTER_START_MS: u64 = 60_000;
-/// Rest between two requests while it is busy.
+/// Backoff between retries.
 const PAUSE_MS: u64 = 20;
-/// Answers of a broker that wants to be asked again.
+/// Errors that make the runner retry.
 const BUSY: [&str; 6] = [
     "CONCURRENT_TRANSACTIONS",
     "COORDINATOR_LOAD_IN_PROGRESS",
@@ -43,31 +48,32 @@ const BUSY: [&str; 6] = [
     "NOT_LEADER_OR_FOLLOWER",
 ];
 
-/// What was answered to one step.
+/// The response to one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// The step's line, counted from 1.
+    /// The line number of the step, starting at 1.
     pub line: usize,
-    /// The answer as a file has it.
+    /// The response, formatted as in a recording.
     pub answer: String,
 }
 
-/// Why a recording could not be held.
+/// An error that stopped the replay of a recording.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{file}:{line}: {fault}")]
 pub struct RunError {
-    /// The recording.
+    /// The file name of the recording.
     pub file: String,
-    /// The line, counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What went wrong.
+    /// The error message.
     pub fault: String,
 }
 
-/// Holds a recording with a broker, whose names of topics, groups and ids end with `suffix`.
+/// Replays a recording against `peer`, appending `suffix` to topic names, group ids and
+/// transactional ids.
 ///
 /// # Errors
-/// A step that cannot be asked, or an answer that no step can have.
+/// Fails if a step is invalid, a request cannot be completed, or a response has an unexpected type.
 pub fn run(
     recording: &Recording,
     peer: &mut dyn Peer,
@@ -90,7 +96,7 @@ pub fn run(
 struct Talk<'a> {
     peer: &'a mut dyn Peer,
     names: Names,
-    /// Ids and groups whose coordinator was looked for in this life of the broker.
+    /// Transactional ids and groups whose coordinator was looked up since the broker last started.
     found: BTreeSet<(i8, String)>,
     patience_ms: u64,
 }
@@ -169,7 +175,7 @@ impl Talk<'_> {
         Ok(Some(answer))
     }
 
-    /// One request and its answer.
+    /// Sends one request and returns its response.
     fn once(&mut self, conn: &str, call: &Call) -> Result<String, String> {
         self.peer.send(conn, call.version, &call.request).map_err(text)?;
         self.hear(conn, call.version)
@@ -183,7 +189,8 @@ impl Talk<'_> {
         }
     }
 
-    /// The same so many times, each until the broker is not busy.
+    /// Sends the request `times` times, each with retries, and returns the first and last
+    /// responses.
     fn repeatedly(&mut self, conn: &str, call: &Call, times: u32) -> Result<String, String> {
         let first = self.persistently(conn, call)?;
         let mut last = first.clone();
@@ -193,7 +200,7 @@ impl Talk<'_> {
         Ok(format!("{first} … {last}"))
     }
 
-    /// Asks until the broker is not busy any more.
+    /// Sends the request, retrying while the broker is busy.
     fn persistently(&mut self, conn: &str, call: &Call) -> Result<String, String> {
         let mut waited_ms = 0;
         loop {
@@ -206,12 +213,12 @@ impl Talk<'_> {
         }
     }
 
-    /// One request that no step asks for.
+    /// Sends a request that is not a step of the recording.
     fn hidden(&mut self, call: &Call) -> Result<Response, String> {
         self.peer.send(HIDDEN, call.version, &call.request).map_err(text)?;
         match self.peer.receive(HIDDEN).map_err(text)? {
             Answer::Response(response) => Ok(*response),
-            Answer::Silent | Answer::Closed => Err("a closed connection".to_owned()),
+            Answer::Silent | Answer::Closed => Err("the connection was closed".to_owned()),
         }
     }
 
@@ -238,7 +245,8 @@ impl Talk<'_> {
         Ok(())
     }
 
-    /// Waits until the broker has learnt of a feature's level, as the controller answers before.
+    /// Waits until the broker reports the new feature level. The controller responds before the
+    /// broker has applied it.
     fn await_level(&mut self, level: i16) -> Result<(), String> {
         let call = verbs::build("finalized", [], &mut self.names)?;
         let end = if level == 0 { "=absent".to_owned() } else { format!("={level}") };
@@ -251,11 +259,11 @@ impl Talk<'_> {
         Ok(())
     }
 
-    /// Asks the partitions of a marker which coordinator's epoch they know.
+    /// Reads the coordinator epoch from the partitions of a marker, using DescribeProducers.
     fn learn_coordinator_epoch(&mut self, words: &[&str]) {
         let places = words.iter().filter(|word| crate::args::place(word).is_some()).copied();
         if let Ok(call) = verbs::build("producers", places, &mut self.names) {
-            // Where it fails the marker's own answer tells why.
+            // If this fails, the WriteTxnMarkers response shows the cause.
             let _ = self.persistently(HIDDEN, &call);
         }
     }
@@ -263,11 +271,11 @@ impl Talk<'_> {
     fn create_topic(&mut self, words: &[String]) -> Result<(), String> {
         let (name, call) = verbs::create_topic(words, &self.names)?;
         let Response::CreateTopics(created) = self.hidden(&call)? else {
-            return Err("another answer than CreateTopics'".to_owned());
+            return Err("expected a CreateTopics response".to_owned());
         };
         let code = created.topics.first().map_or(-1, |topic| topic.error_code);
         if code != 0 {
-            return Err(format!("creating {name}: {}", verbs::code(code)));
+            return Err(format!("failed to create topic {name}: {}", verbs::code(code)));
         }
         let outside = self.names.outside(&name);
         for _ in 0..self.patience_ms / PAUSE_MS {
@@ -285,10 +293,11 @@ impl Talk<'_> {
             }
             self.peer.wait_ms(PAUSE_MS);
         }
-        Err(format!("{name} has no leader"))
+        Err(format!("timed out waiting for topic {name} to have a leader"))
     }
 
-    /// Metadata knows of a leader before the leader does.
+    /// Waits until the leader serves the topic. Metadata reports a leader before that leader is
+    /// ready.
     fn await_leader(&mut self, name: &str) -> Result<(), String> {
         let place = format!("{name}-0");
         let words = [place.as_str(), "latest", "uncommitted"];
@@ -299,6 +308,6 @@ impl Talk<'_> {
             }
             self.peer.wait_ms(PAUSE_MS);
         }
-        Err(format!("{name} is not led"))
+        Err(format!("timed out waiting for the leader of topic {name} to become ready"))
     }
 }

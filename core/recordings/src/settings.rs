@@ -1,4 +1,4 @@
-//! Whether a running broker has the settings that a recording wants.
+//! Checks that a running broker has the configuration that a recording requires.
 
 use verdict_core::wire::Response;
 
@@ -6,10 +6,10 @@ use crate::format::Recording;
 use crate::peer::{Answer, Peer, PeerError};
 use crate::verbs::{self, Call};
 
-/// Settings of the recording that the broker has otherwise, as `name=value`.
+/// Returns the required configs that have a different value on the broker, as `name=value`.
 ///
 /// # Errors
-/// The broker cannot be asked.
+/// Fails if a request to the broker fails.
 pub fn missing(recording: &Recording, peer: &mut dyn Peer) -> Result<Vec<String>, PeerError> {
     let wanted: Vec<(&str, &str)> = recording.settings().collect();
     if wanted.is_empty() {
@@ -23,7 +23,7 @@ pub fn missing(recording: &Recording, peer: &mut dyn Peer) -> Result<Vec<String>
     let Response::DescribeConfigs(found) = ask(peer, &call)? else {
         return Err(PeerError::NoAnswer);
     };
-    // Apache Kafka does not tell its internal settings: such a one is taken for granted.
+    // Apache Kafka does not describe its internal configs, so those are assumed to match.
     let differs = |name: &str, value: &str| {
         found.results.iter().flat_map(|result| &result.configs).any(|config| {
             config.name.as_str() == name

@@ -1,14 +1,16 @@
-//! The sequential coordinator of oracle O13 against the recordings: what Apache Kafka answered is
-//! what the model says a coordinator may answer.
+//! Checks the sequential coordinator model of oracle O13 against the recordings: the model must
+//! allow every response that Apache Kafka gave.
 //!
-//! The simulator holds Verdict's node to the model, `replay.rs` holds it to the recordings; here the
-//! recordings are held to the model, so that none of the three can go its own way.
+//! The simulator checks Verdict against the model, and `replay.rs` checks Verdict against the
+//! recordings. This test checks the recordings against the model, so that none of the three can
+//! diverge.
 //!
 //! # Rules
-//! * What a step asks and what was answered becomes a history ([`history`]), which the oracle judges.
-//!   A step that is repeated while the broker is busy may have been told so once before.
-//! * Where Verdict answers better on purpose, the model is Verdict's.
-//! * What the model does not know is left out and named: two-phase commit, ids that expire.
+//! * The requests and responses of a recording are converted to a history, which the oracle checks.
+//!   A step that the runner retries may have received one earlier CONCURRENT_TRANSACTIONS response.
+//! * Where Verdict intentionally differs from Kafka, the model follows Verdict.
+//! * Recordings of features that the model lacks (two-phase commit, transactional id expiration)
+//!   are listed and skipped.
 
 mod telling;
 
@@ -18,21 +20,22 @@ use telling::{Answers, Telling};
 use verdict_recordings::Recording;
 use verdict_sim::oracles::judge;
 
-/// Recordings of what the model does not know, and why.
+/// Recordings that the model does not cover, with the reason.
 const NOT_MODELLED: [(&str, &str); 3] = [
-    ("two-phase-commit-does-not-time-out", "KIP-939: oracle O15 judges it"),
-    ("two-phase-commit-keeps-what-was-prepared", "KIP-939: oracle O15 judges it"),
+    ("two-phase-commit-does-not-time-out", "KIP-939: checked by oracle O15"),
+    ("two-phase-commit-keeps-what-was-prepared", "KIP-939: checked by oracle O15"),
     ("report-p23-an-expired-id", "ids do not expire in a simulated world"),
 ];
 
 fn recordings() -> Vec<Recording> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../scenarios/recordings");
-    let entries = std::fs::read_dir(folder).expect("the recordings are there");
+    let entries = std::fs::read_dir(folder).expect("the recordings directory exists");
     let mut all: Vec<Recording> = entries
         .map(|entry| {
-            let path = entry.expect("a readable folder").path();
-            let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
-            let text = std::fs::read_to_string(&path).expect("a readable file");
+            let path = entry.expect("the directory is readable").path();
+            let name =
+                path.file_stem().expect("the file has a name").to_string_lossy().into_owned();
+            let text = std::fs::read_to_string(&path).expect("the file is readable");
             Recording::parse(&name, &text).unwrap_or_else(|error| panic!("{error}"))
         })
         .collect();
@@ -40,7 +43,7 @@ fn recordings() -> Vec<Recording> {
     all
 }
 
-/// What the model cannot explain of a recording, by line.
+/// Returns the first line of a recording that violates the model, with the violation.
 fn unexplained(recording: &Recording, answers: Answers) -> Option<(usize, String)> {
     let mut telling = Telling::new(answers);
     for (number, line) in (1..).zip(&recording.lines) {
@@ -68,10 +71,10 @@ fn modelled() -> impl Iterator<Item = Recording> {
 }
 
 #[test]
-fn what_was_recorded_is_what_the_model_of_o13_allows() {
+fn model_of_o13_allows_all_recorded_responses() {
     let mut found = Vec::new();
     for recording in modelled() {
-        // Behind a better answer the two go different ways.
+        // From the first intentional deviation on, the model does not apply to Kafka's responses.
         let better = telling::first_better_line(&recording).unwrap_or(usize::MAX);
         for answers in [Answers::Kafkas, Answers::Verdicts] {
             let fault = unexplained(&recording, answers);
@@ -85,7 +88,7 @@ fn what_was_recorded_is_what_the_model_of_o13_allows() {
 }
 
 #[test]
-fn an_answer_that_no_coordinator_gives_is_found_in_every_kind_of_request() {
+fn model_rejects_an_impossible_response_for_each_request_type() {
     let lies = [
         "a init tx -> NONE P1/0\na init tx -> NONE P1/2",
         "a init tx -> NONE P1/0\na end tx P1/0 commit v4 -> NONE",
@@ -101,19 +104,19 @@ fn an_answer_that_no_coordinator_gives_is_found_in_every_kind_of_request() {
         "a init tx times=32767 -> NONE P1/0 … NONE P1/32766\na init tx -> NONE P1/32767",
     ];
     for lie in lies {
-        let recording = Recording::parse("lie", lie).expect("it can be read");
+        let recording = Recording::parse("lie", lie).expect("the text is valid");
         let found = unexplained(&recording, Answers::Kafkas);
         assert_eq!(found.map(|(line, _)| line), Some(recording.lines.len()), "{lie}");
     }
 }
 
 #[test]
-fn most_requests_of_the_recordings_are_judged() {
+fn most_recorded_requests_are_checked() {
     let mut asked = 0;
     for recording in modelled() {
         let mut telling = Telling::new(Answers::Kafkas);
         recording.lines.iter().for_each(|line| telling.line(line, false));
         asked += telling.asked();
     }
-    assert!(asked > 400, "only {asked} requests were judged");
+    assert!(asked > 400, "only {asked} requests were checked");
 }

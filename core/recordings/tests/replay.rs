@@ -1,4 +1,5 @@
-//! Every recording is replayed: on a bare node in virtual time, and over sockets.
+//! Replays every recording against an in-process node in virtual time and against a server over
+//! TCP.
 
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -8,20 +9,22 @@ use verdict_recordings::format::Line;
 use verdict_recordings::peer::{NodePeer, Peer, Restart, Snapshots, SocketPeer};
 use verdict_recordings::{Recording, run};
 
-/// Brokers at a time: they mostly wait.
+/// Number of brokers that run concurrently. They are mostly idle.
 const BROKERS: usize = 6;
-/// A step that is asked more often is left to the bare node.
+/// A recording that repeats a step more often than this is replayed only against the in-process
+/// node.
 const TIMES_MAX: u32 = 10_000;
 
 fn files() -> Vec<(String, String)> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../scenarios/recordings");
-    let entries = std::fs::read_dir(folder).expect("the recordings are there");
-    let paths = entries.map(|entry| entry.expect("a readable folder").path());
+    let entries = std::fs::read_dir(folder).expect("the recordings directory exists");
+    let paths = entries.map(|entry| entry.expect("the directory is readable").path());
     let mut files: Vec<(String, String)> = paths
         .map(|path| {
             assert_eq!(path.extension().and_then(|e| e.to_str()), Some("txt"), "{path:?}");
-            let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
-            (name, std::fs::read_to_string(&path).expect("a readable file"))
+            let name =
+                path.file_stem().expect("the file has a name").to_string_lossy().into_owned();
+            (name, std::fs::read_to_string(&path).expect("the file is readable"))
         })
         .collect();
     files.sort();
@@ -33,7 +36,7 @@ fn recordings() -> Vec<Recording> {
     files().iter().map(|file| read(file).unwrap_or_else(|error| panic!("{error}"))).collect()
 }
 
-/// Where a broker answers otherwise than the recording says.
+/// Returns the responses of `peer` that differ from the recording.
 fn differences(recording: &Recording, peer: &mut dyn Peer) -> Vec<String> {
     let heard = match run(recording, peer, "") {
         Ok(heard) => heard,
@@ -54,11 +57,14 @@ fn assert_none(differences: &[String]) {
 }
 
 #[test]
-fn recordings_are_written_as_the_recorder_writes_them_and_say_what_they_show() {
+fn recordings_are_formatted_and_start_with_a_comment() {
     for (name, text) in files() {
         let recording = Recording::parse(&name, &text).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(recording.to_string(), text, "{name}.txt");
-        assert!(text.starts_with("# "), "{name}.txt: the first line says what it shows");
+        assert!(
+            text.starts_with("# "),
+            "{name}.txt: the first line must be a comment that describes the recording"
+        );
         for line in &recording.lines {
             let Line::Ask(ask) = line else { continue };
             let is_later = ask.words.iter().any(|word| word == "later");
@@ -68,37 +74,42 @@ fn recordings_are_written_as_the_recorder_writes_them_and_say_what_they_show() {
 }
 
 #[test]
-fn a_bare_node_answers_as_recorded() {
+fn in_process_node_matches_the_recordings() {
     let all = recordings().into_iter().flat_map(|recording| {
-        let mut peer = NodePeer::start(recording.settings()).expect("settings of ours");
+        let mut peer = NodePeer::start(recording.settings()).expect("the config is valid");
         differences(&recording, &mut peer)
     });
     assert_none(&all.collect::<Vec<_>>());
 }
 
 #[test]
-fn a_bare_node_answers_the_same_every_time() {
+fn in_process_node_replay_is_deterministic() {
     for recording in recordings().iter().filter(|recording| !takes_too_long(recording)) {
         let hear = || {
-            let mut peer = NodePeer::start(recording.settings()).expect("settings of ours");
+            let mut peer = NodePeer::start(recording.settings()).expect("the config is valid");
             run(recording, &mut peer, "")
         };
         assert_eq!(hear(), hear(), "{}", recording.name);
     }
 }
 
-/// Does to the snapshots below a folder what a recording says.
+/// Applies `snapshots` to every producer snapshot under a directory.
 fn change(folder: &Path, snapshots: Snapshots) {
-    for entry in std::fs::read_dir(folder).expect("a readable folder") {
-        let path = entry.expect("a readable folder").path();
+    for entry in std::fs::read_dir(folder).expect("the directory is readable") {
+        let path = entry.expect("the directory is readable").path();
         if path.is_dir() {
             change(&path, snapshots);
         } else if path.extension().is_some_and(|extension| extension == "snapshot") {
-            let file = std::fs::OpenOptions::new().write(true).open(&path).expect("a file of ours");
-            let length = file.metadata().expect("a file of ours").len() as usize;
+            let file = std::fs::OpenOptions::new()
+                .write(true)
+                .open(&path)
+                .expect("failed to open the snapshot");
+            let length = file.metadata().expect("failed to stat the snapshot").len() as usize;
             match snapshots.length(length) {
-                Some(length) => file.set_len(length as u64).expect("a file of ours"),
-                None => std::fs::remove_file(&path).expect("a file of ours"),
+                Some(length) => {
+                    file.set_len(length as u64).expect("failed to truncate the snapshot")
+                }
+                None => std::fs::remove_file(&path).expect("failed to delete the snapshot"),
             }
         }
     }
@@ -120,7 +131,8 @@ fn over_a_socket(recording: &Recording) -> Vec<String> {
     differences(recording, &mut peer)
 }
 
-/// Whether a step is asked so often that a disk, which is waited for each time, takes minutes.
+/// Returns whether a step is repeated so often that waiting for a real disk each time would take
+/// minutes.
 fn takes_too_long(recording: &Recording) -> bool {
     let times = |word: &String| word.strip_prefix("times=").and_then(|times| times.parse().ok());
     recording.lines.iter().any(|line| match line {
@@ -130,21 +142,21 @@ fn takes_too_long(recording: &Recording) -> bool {
 }
 
 #[test]
-fn a_served_broker_answers_as_recorded() {
+fn server_over_tcp_matches_the_recordings() {
     let waiting: Vec<Recording> =
         recordings().into_iter().filter(|recording| !takes_too_long(recording)).collect();
     let waiting = Mutex::new(waiting);
-    let next = || waiting.lock().expect("no thread panics with it").pop();
+    let next = || waiting.lock().expect("the mutex is not poisoned").pop();
     let found = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..BROKERS {
             scope.spawn(|| {
                 while let Some(recording) = next() {
                     let differences = over_a_socket(&recording);
-                    found.lock().expect("no thread panics with it").extend(differences);
+                    found.lock().expect("the mutex is not poisoned").extend(differences);
                 }
             });
         }
     });
-    assert_none(&found.into_inner().expect("no thread panics with it"));
+    assert_none(&found.into_inner().expect("the mutex is not poisoned"));
 }

@@ -1,15 +1,16 @@
-//! Every public report has a row in `docs/manual/reports.md`, and what the row names is there.
+//! Checks that every public bug report has a row in `docs/manual/reports.md`, and that the tests it
+//! links to exist.
 
 use std::path::PathBuf;
 
-/// The reports, P01 to this one.
+/// The number of reports. They are numbered from P01.
 const REPORTS: usize = 35;
 
 fn manual() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual")
 }
 
-/// `[label](target)`, all of them.
+/// Returns the label and target of each `[label](target)` link.
 fn links(row: &str) -> Vec<(&str, &str)> {
     let ends = row.split("](").collect::<Vec<_>>();
     ends.windows(2)
@@ -22,15 +23,18 @@ fn links(row: &str) -> Vec<(&str, &str)> {
 }
 
 #[test]
-fn every_public_report_is_shown_by_something_that_is_there() {
-    let text = std::fs::read_to_string(manual().join("reports.md")).expect("the page is there");
+fn every_bug_report_links_to_an_existing_test() {
+    let text = std::fs::read_to_string(manual().join("reports.md")).expect("reports.md exists");
     let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("| P")).collect();
     assert_eq!(rows.len(), REPORTS);
     for (number, row) in (1..).zip(rows) {
-        assert!(row.starts_with(&format!("| P{number:02} |")), "P{number:02} is not in its place");
-        let shown = row.split('|').nth(3).expect("a third column");
+        assert!(
+            row.starts_with(&format!("| P{number:02} |")),
+            "the row for P{number:02} is out of order"
+        );
+        let shown = row.split('|').nth(3).expect("the row has a third column");
         let shown = links(shown);
-        assert!(!shown.is_empty(), "nothing shows P{number:02}");
+        assert!(!shown.is_empty(), "P{number:02} links to no test");
         for (label, target) in shown {
             let path = manual().join(target);
             let content = std::fs::read_to_string(&path)
@@ -40,7 +44,7 @@ fn every_public_report_is_shown_by_something_that_is_there() {
                 Some("rs") => content.contains(&format!("fn {name}(")),
                 _ => path.file_stem().is_some_and(|stem| stem == name),
             };
-            assert!(is_named, "P{number:02}: {target} has no {name}");
+            assert!(is_named, "P{number:02}: {target} does not contain {name}");
         }
     }
 }

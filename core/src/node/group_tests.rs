@@ -1,4 +1,4 @@
-//! Classic groups as clients meet them: whole requests on files in memory.
+//! Request-level tests of classic groups, using in-memory files.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -70,7 +70,8 @@ fn beat(bench: &mut Bench, member: &KafkaString, generation_id: i32) -> ErrorCod
     ErrorCode::from(answer.error_code)
 }
 
-/// A node that coordinates groups: as in Kafka, who asks for the coordinator has it be there.
+/// Starts a node that is ready to coordinate groups. As in Kafka, FindCoordinator creates the
+/// offsets topic.
 fn serving() -> Bench {
     let mut bench = Bench::start();
     let coordinator_keys = vec![G];
@@ -83,11 +84,13 @@ fn serving() -> Bench {
 }
 
 fn joined(bench: &mut Bench, id: RequestId) -> JoinGroupResponseData {
-    let Some(Response::JoinGroup(answer)) = bench.take(id) else { panic!("no answer to a Join") };
+    let Some(Response::JoinGroup(answer)) = bench.take(id) else {
+        panic!("expected a JoinGroup response")
+    };
     answer
 }
 
-/// A member's id, and its Join that waits.
+/// Obtains a member id and sends a JoinGroup. Returns the member id and the pending request.
 fn enter(bench: &mut Bench) -> (KafkaString, RequestId) {
     let Response::JoinGroup(answer) = bench.ask(9, join(&KafkaString::default())) else { panic!() };
     assert_eq!(answer.error_code, ErrorCode::MemberIdRequired.code());
@@ -97,13 +100,15 @@ fn enter(bench: &mut Bench) -> (KafkaString, RequestId) {
 }
 
 fn assignment(bench: &mut Bench, id: RequestId) -> Bytes {
-    let Some(Response::SyncGroup(answer)) = bench.take(id) else { panic!("no answer to a Sync") };
+    let Some(Response::SyncGroup(answer)) = bench.take(id) else {
+        panic!("expected a SyncGroup response")
+    };
     assert_eq!(answer.error_code, 0);
     answer.assignment
 }
 
 #[test]
-fn two_members_share_a_group_through_a_crash_and_leave_it() {
+fn group_survives_a_crash_and_is_deleted_after_members_leave() {
     let mut bench = serving();
     let conn = ConnId(1);
     bench.input(Input::ConnectionOpened { conn, host: Arc::from("/10.0.0.1") });
@@ -154,7 +159,7 @@ fn two_members_share_a_group_through_a_crash_and_leave_it() {
 }
 
 #[test]
-fn a_connection_that_closes_while_its_join_waits_leaves_its_member_to_its_session() {
+fn member_that_disconnects_during_join_stays_until_session_timeout() {
     let mut bench = serving();
     let (member, join) = enter(&mut bench);
     bench.input(Input::ConnectionClosed { conn: ConnId(1) });

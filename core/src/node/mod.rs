@@ -1,7 +1,8 @@
-//! A broker without clocks, sockets and files, as its driver sees it.
+//! The sans-IO broker that a driver runs. It has no access to clocks, sockets or files.
 //!
-//! [`Input`] goes in, [`Output`] comes out (`crate::io`). Behind this stand the [broker](crate::broker)
-//! with its machines, and the [API](crate::api) with the requests that wait.
+//! The driver passes in each [`Input`] and polls each [`Output`] (see `crate::io`). A node consists
+//! of the [broker](crate::broker), which holds the state machines, and the [API layer](crate::api),
+//! which holds the pending requests.
 
 mod figures;
 #[cfg(test)]
@@ -30,31 +31,31 @@ use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
 use crate::types::Offset;
 
-/// A broker.
+/// A sans-IO broker.
 #[derive(Clone, Debug)]
 pub struct Node {
     broker: Broker,
-    /// What joins it to others, if it keeps its logs in a bucket.
+    /// The cluster state, if the node stores its logs in a bucket.
     shared: Option<alloc::boxed::Box<Shared>>,
 }
 
 impl Node {
-    /// A node that has read nothing yet; [`Input::Start`] begins its life.
+    /// Creates a standalone node. It reads nothing until it receives [`Input::Start`].
     #[must_use]
     pub fn new(config: BrokerConfig) -> Self {
         let clients = Clients::new(&config);
         Self { broker: Broker::new(config, clients), shared: None }
     }
 
-    /// A node that leads what it is told to lead, as one of several. Whoever drives it is the store
-    /// that takes its changes.
+    /// Creates a clustered node whose driver assigns partition leadership and acts as the shared
+    /// store that persists its changes.
     #[must_use]
     pub fn member(config: BrokerConfig) -> Self {
         let clients = Clients::new(&config);
         Self { broker: Broker::member(config, clients), shared: None }
     }
 
-    /// A node that keeps its logs in a bucket, with others that do.
+    /// Creates a clustered node that stores its logs in a bucket shared with the other brokers.
     #[must_use]
     pub fn in_bucket(config: BrokerConfig) -> Self {
         let clients = Clients::new(&config);
@@ -63,17 +64,14 @@ impl Node {
         Self { broker, shared }
     }
 
-    /// Takes one input. All outputs of the previous one must have been polled.
+    /// Handles one input. All outputs of the previous input must have been polled.
     ///
     /// # Panics
     ///
-    /// In debug builds when the drain rule is broken.
+    /// In debug builds, if an output has not been polled.
     pub fn handle(&mut self, now: Now, input: Input) {
         let broker = &mut self.broker;
-        debug_assert!(
-            broker.is_drained(),
-            "the drain rule: every output is polled before the next input"
-        );
+        debug_assert!(broker.is_drained(), "all outputs must be polled before the next input");
         broker.now = now;
         if let Some(shared) = &mut self.shared {
             match shared.takes(broker, now, input) {
@@ -86,7 +84,8 @@ impl Node {
         broker.end_input();
     }
 
-    /// The next output; `None` when the input, and every message it led to, is worked off.
+    /// Returns the next output, or `None` once the input and all internal messages it caused have
+    /// been processed.
     pub fn poll_output(&mut self, now: Now) -> Option<Output> {
         match &mut self.shared {
             Some(shared) => shared.poll_output(&mut self.broker, now),
@@ -94,21 +93,21 @@ impl Node {
         }
     }
 
-    /// When a [`Input::Tick`] is wanted, if at all.
+    /// Returns the time at which the node needs the next [`Input::Tick`], if any.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
         let shared = self.shared.as_ref().and_then(|shared| shared.membership.next_timeout());
         self.broker.next_timeout().into_iter().chain(shared).min()
     }
 
-    /// A read-only view for oracles and tools.
+    /// Returns a read-only view for oracles and tools.
     #[must_use]
     pub fn view(&self) -> View<'_> {
         View { broker: &self.broker, shared: self.shared.as_deref() }
     }
 }
 
-/// Hands an input to whoever it is for.
+/// Routes an input to the component that handles it.
 fn take(broker: &mut Broker, input: Input) {
     let now = broker.now;
     match input {
@@ -137,7 +136,7 @@ fn take(broker: &mut Broker, input: Input) {
     }
 }
 
-/// What an oracle may look at: never a way to change anything.
+/// A read-only view of a node, for drivers, oracles and tools.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     broker: &'a Broker,
@@ -145,99 +144,103 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Every partition that is open.
+    /// Returns all open partitions.
     pub fn partitions(&self) -> impl Iterator<Item = &'a Partition> {
         self.broker.partitions.values()
     }
 
-    /// The transaction coordinator.
+    /// Returns the transaction coordinator.
     #[must_use]
     pub const fn txn(&self) -> &'a TxnCoordinator {
         &self.broker.txn
     }
 
-    /// The last turn that was made, and the last one that is persisted: [`Store::turns`](crate::store::Store::turns).
+    /// Returns the latest turn and the latest persisted turn. See
+    /// [`Store::turns`](crate::store::Store::turns).
     #[must_use]
     pub const fn turns(&self) -> (TurnId, TurnId) {
         self.broker.store.turns()
     }
 
-    /// Who may do what, and logs in by what.
+    /// Returns the ACLs and SCRAM credentials.
     #[must_use]
     pub const fn access(&self) -> &'a Access {
         self.broker.meta.access()
     }
 
-    /// Grows with the metadata: as long as it stays, so does all that they say.
+    /// Returns the end offset of the metadata log. The metadata is unchanged as long as this offset
+    /// is.
     #[must_use]
     pub const fn metadata_end(&self) -> Offset {
         self.broker.metadata_end()
     }
 
-    /// The settings that this broker was given while it ran, the weaker first. Most are obeyed here;
-    /// the driver obeys those of connections and listeners.
+    /// Returns the dynamic broker configs, lowest precedence first. The node applies most of them.
+    /// The driver applies those for connections and listeners.
     pub fn dynamic_settings(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.broker.meta.dynamic_configs()
     }
 
-    /// How much the driver is to log.
+    /// Returns the log levels that the driver should apply.
     #[must_use]
     pub const fn log_levels(&self) -> &'a LogLevels {
         &self.broker.clients.log_levels
     }
 
-    /// How much clients may use. The driver obeys the limits of addresses.
+    /// Returns the client quotas. The driver enforces the per-address quotas.
     #[must_use]
     pub const fn quotas(&self) -> &'a Quotas {
         self.broker.meta.quotas()
     }
 
-    /// Until when the driver is to take nothing more from a connection whose client is over a quota; it
-    /// may be over. To be asked when a request of it was answered, or ended without an answer.
+    /// Returns the time until which the driver must not read from a connection whose client
+    /// exceeded a quota. The time may be in the past. Call this whenever a request on the
+    /// connection completes, with or without a response.
     #[must_use]
     pub fn muted_until(&self, conn: ConnId) -> Option<Timestamp> {
         self.broker.clients.muted_until(conn)
     }
 
-    /// What Apache Kafka would enforce by the metadata, and this release does not.
+    /// Returns the metadata that Apache Kafka would enforce but this release does not.
     #[must_use]
     pub const fn unenforced(&self) -> &'a Unenforced {
         self.broker.meta.unenforced()
     }
 
-    /// Everybody who is there, this node included; nobody where it is in no bucket, or not yet.
+    /// Returns the live brokers, including this one. Empty if the node does not use a bucket or has
+    /// not joined the cluster yet.
     #[must_use]
     pub fn members(&self) -> &'a [Contact] {
         self.shared.map_or(&[], |shared| shared.membership.contacts())
     }
 
-    /// Whether this node keeps its logs in a bucket and is a member now, as far as it knows: others
-    /// lead in its place when it is not.
+    /// Returns whether the node uses a bucket and, as far as it knows, is currently part of the
+    /// cluster. If it is not, other brokers take over its partitions.
     #[must_use]
     pub fn is_in_bucket(&self) -> bool {
         let membership = self.shared.map(|shared| &shared.membership);
         membership.is_some_and(|it| !it.is_out() && !it.is_cut_off(self.broker.now.at))
     }
 
-    /// What waits for the bucket; nothing where there is none.
+    /// Returns the backlog of writes to the bucket, which is empty if the node does not use one.
     #[must_use]
     pub fn lag(&self) -> Lag {
         self.shared.map(|shared| shared.membership.lag()).unwrap_or_default()
     }
 
-    /// What the storage is busy with.
+    /// Returns the current load on the store.
     #[must_use]
     pub fn load(&self) -> Load {
         self.broker.store.load()
     }
 
-    /// Whether turns are persisted when this file operation succeeds.
+    /// Returns whether turns become persisted when this file operation succeeds.
     #[must_use]
     pub fn persists_turns(&self, ticket: Ticket) -> bool {
         self.broker.store.persists_turns(ticket)
     }
 
-    /// Whether requests are served.
+    /// Returns whether the node is serving requests.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.broker.is_serving()

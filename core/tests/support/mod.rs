@@ -1,7 +1,7 @@
-//! A node on files in memory, from the outside: what the tests and benches of this crate's public
-//! face are driven by.
+//! Drives a node on in-memory files through the public API. Shared by the integration tests and
+//! benchmarks.
 
-#![allow(dead_code, reason = "each test and bench uses a part of it")]
+#![allow(dead_code, reason = "each test and benchmark uses only part of this module")]
 
 use std::ops::{Deref, DerefMut};
 
@@ -19,7 +19,8 @@ use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::{TopicId, TopicName};
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
-/// The Produce version that adds partitions to transactions and names topics.
+/// The Produce version that adds partitions to a transaction implicitly and still identifies topics
+/// by name.
 pub(crate) const PRODUCE: i16 = 12;
 pub(crate) const FETCH: i16 = 12;
 pub(crate) const END_TXN: i16 = 5;
@@ -47,7 +48,7 @@ impl Driver {
         Self::with(|_| {})
     }
 
-    /// A node with other settings than the usual ones.
+    /// Starts a node with changes to the default test config.
     pub(crate) fn with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
         let mut config = BrokerConfig {
             offsets_topic_num_partitions: 2,
@@ -60,22 +61,22 @@ impl Driver {
         Self(Machine::start(config, Files::default(), now))
     }
 
-    /// A node on what another one left, as after `kill -9`.
+    /// Starts a new node on the same files, as after `kill -9`.
     pub(crate) fn crashed(&self) -> Self {
         Self(self.0.crashed())
     }
 
-    /// Sends a request that is answered at once or within a second.
+    /// Sends a request and returns the response, which must arrive within a second.
     pub(crate) fn ask(&mut self, version: i16, request: Request) -> Response {
         let id = self.send(1, version, request);
         if let Some(answer) = self.take(id) {
             return answer;
         }
         self.pass_ms(1_000);
-        self.take(id).expect("an answer")
+        self.take(id).expect("timed out waiting for the response")
     }
 
-    /// The new topic's id.
+    /// Creates a topic and returns its id.
     pub(crate) fn create_topic(&mut self, name: &str, partitions: i32) -> [u8; 16] {
         let topic = CreatableTopic::default()
             .with_name(KafkaString::from(name.to_owned()))
@@ -83,13 +84,13 @@ impl Driver {
             .with_replication_factor(1);
         let data = CreateTopicsRequestData::default().with_topics(vec![topic]);
         let Response::CreateTopics(answer) = self.ask(7, Request::CreateTopics(data)) else {
-            panic!("a CreateTopics")
+            panic!("expected a CreateTopics response")
         };
         assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
         answer.topics[0].topic_id.to_bytes()
     }
 
-    /// A producer's id and epoch.
+    /// Sends InitProducerId and returns the producer id and epoch.
     pub(crate) fn init(&mut self, transactional_id: Option<&str>) -> (i64, i16) {
         if let Some(id) = transactional_id {
             let find = FindCoordinatorRequestData::default()
@@ -101,13 +102,15 @@ impl Driver {
             .with_transactional_id(transactional_id.map(|id| KafkaString::from(id.to_owned())))
             .with_transaction_timeout_ms(60_000);
         let asked = self.ask(INIT_PRODUCER_ID, Request::InitProducerId(data));
-        let Response::InitProducerId(answer) = asked else { panic!("an InitProducerId") };
+        let Response::InitProducerId(answer) = asked else {
+            panic!("expected an InitProducerId response")
+        };
         assert_eq!(answer.error_code, 0);
         (answer.producer_id, answer.producer_epoch)
     }
 }
 
-/// Who writes, and what comes next.
+/// A producer's id, epoch and next sequence number.
 #[derive(Clone, Copy)]
 pub(crate) struct Writer {
     pub(crate) producer_id: i64,
@@ -115,7 +118,7 @@ pub(crate) struct Writer {
     pub(crate) base_sequence: i32,
 }
 
-/// A Produce of one batch with one record for each partition.
+/// Builds a Produce with one single-record batch per partition.
 pub(crate) fn produce(
     topic: &str,
     partitions: std::ops::Range<i32>,
@@ -145,7 +148,7 @@ pub(crate) fn produce(
     })
 }
 
-/// A commit.
+/// Builds an EndTxn that commits.
 pub(crate) fn end_txn(transactional_id: &str, writer: Writer) -> Request {
     Request::EndTxn(
         EndTxnRequestData::default()
@@ -156,7 +159,7 @@ pub(crate) fn end_txn(transactional_id: &str, writer: Writer) -> Request {
     )
 }
 
-/// A Fetch of these partitions from one offset on.
+/// Builds a `read_committed` Fetch of these partitions from the same offset.
 pub(crate) fn fetch(
     topic: &str,
     partitions: std::ops::Range<i32>,
@@ -183,9 +186,11 @@ pub(crate) fn fetch(
     Request::Fetch(data)
 }
 
-/// Asserts that every partition of a Produce was taken.
+/// Asserts that a Produce succeeded for every partition.
 pub(crate) fn assert_produced(response: &Response) {
-    let Response::Produce(answer) = response else { panic!("a Produce, not {response:?}") };
+    let Response::Produce(answer) = response else {
+        panic!("expected a Produce response, got {response:?}")
+    };
     for partition in answer.responses.iter().flat_map(|topic| &topic.partition_responses) {
         assert_eq!(partition.error_code, 0, "{partition:?}");
     }

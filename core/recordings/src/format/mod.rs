@@ -1,7 +1,7 @@
-//! A recording as text.
+//! The text format of a recording.
 //!
 //! ```text
-//! # What it shows, and where the rule comes from.
+//! # What the recording shows, and the source of the rule.
 //! set transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 //! topic t
 //! a init tx timeout=1000           -> NONE P1/0
@@ -9,8 +9,8 @@
 //! a end tx P1/0 commit             -> INVALID_TXN_STATE | PRODUCER_FENCED
 //! ```
 //!
-//! Behind `|` stands what Verdict answers where it does better on purpose. Lines that are no steps
-//! are kept as they are when a file is written again.
+//! The text after `|` is Verdict's response where it intentionally differs from Kafka's. Comments
+//! and blank lines are preserved when a file is rewritten.
 
 mod parse;
 mod write;
@@ -18,60 +18,62 @@ mod write;
 pub use self::parse::ParseError;
 use crate::peer::Snapshots;
 
-/// One file.
+/// A parsed recording file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recording {
-    /// The file's name without its ending.
+    /// The file name without its extension.
     pub name: String,
-    /// Its lines, the first is line 1.
+    /// The lines of the file. Index 0 is line 1.
     pub lines: Vec<Line>,
 }
 
 /// One line of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// A comment, or nothing.
+    /// A comment or a blank line.
     Text(String),
-    /// `set name=value`: what the broker is to be started with.
+    /// `set name=value`: a config that the broker must be started with.
     Set(String, String),
-    /// What is done without a question of its own.
+    /// A step that has no recorded response.
     Act(Act),
     /// A request.
     Ask(Ask),
 }
 
-/// A step without an answer.
+/// A step that has no recorded response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// `classic`: the default versions are those of clients before transaction.version 2.
+    /// `classic`: requests default to the versions that clients used before transaction.version 2.
     Classic,
-    /// `topic NAME [PARTITIONS] [setting=value …]`: creates a topic and waits until it is there.
+    /// `topic NAME [PARTITIONS] [setting=value …]`: creates a topic and waits until it has a
+    /// leader.
     Topic(Vec<String>),
     /// `wait MS`.
     Wait(u64),
-    /// `restart [snapshots=gone|empty|cut]`: a clean stop and a start.
+    /// `restart [snapshots=gone|empty|cut]`: stops the broker cleanly and starts it again.
     Restart(Snapshots),
-    /// `crash [snapshots=gone|empty|cut]`: `kill -9` and a start.
+    /// `crash [snapshots=gone|empty|cut]`: kills the broker as with `kill -9` and starts it again.
     Crash(Snapshots),
 }
 
-/// A step with an answer.
+/// A step that sends a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {
-    /// The connection.
+    /// The name of the connection.
     pub conn: String,
-    /// What is asked.
+    /// The step name, such as `produce`.
     pub verb: String,
-    /// The words behind it.
+    /// The arguments of the step.
     pub words: Vec<String>,
-    /// What Apache Kafka answers; "" before it was recorded, and where it comes `later`.
+    /// Apache Kafka's response. Empty if it has not been recorded yet or the step has the `later`
+    /// flag.
     pub kafka: String,
-    /// What Verdict answers instead.
+    /// Verdict's response, if it intentionally differs.
     pub ours: Option<String>,
 }
 
 impl Ask {
-    /// What Verdict is to answer.
+    /// Returns the response expected from Verdict.
     #[must_use]
     pub fn expected(&self) -> &str {
         self.ours.as_deref().unwrap_or(&self.kafka)
@@ -79,7 +81,7 @@ impl Ask {
 }
 
 impl Recording {
-    /// The settings that the broker is to be started with.
+    /// Returns the configs that the broker must be started with.
     pub fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.lines.iter().filter_map(|line| match line {
             Line::Set(name, value) => Some((name.as_str(), value.as_str())),
@@ -87,7 +89,7 @@ impl Recording {
         })
     }
 
-    /// Whether the broker is stopped on the way.
+    /// Returns whether the recording restarts the broker.
     #[must_use]
     pub fn restarts(&self) -> bool {
         self.lines.iter().any(|line| matches!(line, Line::Act(Act::Restart(_) | Act::Crash(_))))

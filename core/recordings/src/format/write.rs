@@ -1,15 +1,15 @@
-//! From a recording to text, answers under each other.
+//! Formats a recording as text, with the responses aligned in one column.
 
 use std::fmt;
 
 use super::{Act, Ask, Line, Recording};
 use crate::peer::Snapshots;
 
-/// Questions longer than this do not push the answers of the others to the right.
+/// Requests longer than this are ignored when choosing the response column.
 const WIDTH_MAX: usize = 52;
 
 impl Line {
-    /// What the line says in front of its answer.
+    /// Returns the text of the line without its response.
     #[must_use]
     pub fn question(&self) -> String {
         match self {
@@ -63,9 +63,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_what_was_read_with_the_answers_aligned() {
+    fn formatting_round_trips_and_aligns_responses() {
         let text = "# why\nset a.b=1\n\ntopic t 2\na init tx -> NONE P1/0\na end tx P1/0 abort -> NONE | X\n";
-        let read = Recording::parse("x", text).expect("it can be read");
+        let read = Recording::parse("x", text).expect("the text is valid");
         let written = "# why\nset a.b=1\n\ntopic t 2\na init tx           -> NONE P1/0\na end tx P1/0 abort -> NONE | X\n";
         assert_eq!(read.to_string(), written);
         assert_eq!(Recording::parse("x", written), Ok(read));

@@ -1,4 +1,5 @@
-//! Who answers: a bare node, or a broker behind a socket.
+//! The broker that a recording is replayed against: an in-process node or a broker reached over
+//! TCP.
 
 mod node;
 mod socket;
@@ -9,45 +10,45 @@ use verdict_core::wire::{Request, Response, WireError};
 pub use self::node::NodePeer;
 pub use self::socket::{Restarter, SocketPeer};
 
-/// How a request ended.
+/// The outcome of a request.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// With an answer.
+    /// The broker sent a response.
     Response(Box<Response>),
-    /// Without one, as its protocol wants.
+    /// The protocol defines no response for the request (Produce with `acks=0`).
     Silent,
     /// The connection was closed.
     Closed,
 }
 
-/// How a broker is stopped before it starts again.
+/// The way a broker is stopped before a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// As its operator does.
+    /// A clean shutdown.
     Clean,
-    /// As `kill -9` does.
+    /// A crash, as with `kill -9`.
     Crash,
 }
 
-/// What becomes of the producer snapshots (`*.snapshot`) while a broker is down.
+/// The change made to the producer snapshots (`*.snapshot`) while the broker is down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Snapshots {
-    /// They are as the broker left them.
+    /// The files are unchanged.
     #[default]
     Kept,
-    /// They are deleted.
+    /// The files are deleted.
     Gone,
-    /// They are of length zero.
+    /// The files are truncated to zero length.
     Empty,
-    /// Their last bytes are missing.
+    /// The last few bytes of each file are removed.
     Cut,
 }
 
-/// How many bytes at its end a snapshot loses when it is [`Snapshots::Cut`].
+/// Number of bytes that [`Snapshots::Cut`] removes from the end of a snapshot.
 const CUT_BYTES: usize = 5;
 
 impl Snapshots {
-    /// How a file says it.
+    /// Returns the keyword used in recordings.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -58,13 +59,13 @@ impl Snapshots {
         }
     }
 
-    /// What a file says.
+    /// Parses the keyword used in recordings.
     #[must_use]
     pub fn read(word: &str) -> Option<Self> {
         [Self::Kept, Self::Gone, Self::Empty, Self::Cut].into_iter().find(|it| it.word() == word)
     }
 
-    /// The length that a file of some length is cut to; `None` when it is to be deleted.
+    /// Returns the new length of a snapshot of `length` bytes, or `None` if it is deleted.
     #[must_use]
     pub const fn length(self, length: usize) -> Option<usize> {
         match self {
@@ -76,54 +77,54 @@ impl Snapshots {
     }
 }
 
-/// Why a conversation cannot go on.
+/// An error in communicating with a peer.
 #[derive(Debug, Error)]
 pub enum PeerError {
-    /// The socket failed.
-    #[error("the connection failed: {0}")]
+    /// An I/O error on the socket.
+    #[error("connection failed: {0}")]
     Io(#[from] std::io::Error),
-    /// What came, or was to go, is not the protocol.
+    /// A request could not be encoded or a response could not be decoded.
     #[error(transparent)]
     Wire(#[from] WireError),
-    /// Nothing came.
-    #[error("no answer")]
+    /// No response was received.
+    #[error("no response received")]
     NoAnswer,
-    /// Nothing was asked.
-    #[error("nothing is open on this connection")]
+    /// The connection has no request in flight.
+    #[error("no request is in flight on this connection")]
     NothingAsked,
-    /// The broker cannot be restarted, or did not come back.
-    #[error("restarting: {0}")]
+    /// The broker could not be restarted.
+    #[error("failed to restart the broker: {0}")]
     Restart(String),
-    /// The node found itself broken.
-    #[error("the node gave up: {0}")]
+    /// The node reported a fatal error.
+    #[error("fatal error in the node: {0}")]
     Fault(String),
 }
 
-/// A broker that recordings are held with. Connections come to be when they are first named, and
-/// again after they were closed.
+/// A broker that recordings are replayed against. A connection is opened when its name is first
+/// used, and reopened after it was closed.
 pub trait Peer {
     /// Sends a request.
     ///
     /// # Errors
-    /// It cannot be sent.
+    /// Fails if the request cannot be encoded or sent.
     fn send(&mut self, conn: &str, version: i16, request: &Request) -> Result<(), PeerError>;
 
-    /// The answer to the oldest request of a connection that has none yet.
+    /// Returns the outcome of the oldest in-flight request on a connection.
     ///
     /// # Errors
-    /// None comes.
+    /// Fails if no request is in flight or no valid response arrives.
     fn receive(&mut self, conn: &str) -> Result<Answer, PeerError>;
 
-    /// Lets time pass.
+    /// Waits for `ms` milliseconds on the peer's clock.
     fn wait_ms(&mut self, ms: u64);
 
-    /// Its clock, in ms since 1970.
+    /// Returns the peer's wall-clock time, in milliseconds since the Unix epoch.
     fn wall_ms(&self) -> i64;
 
-    /// Stops the broker and starts it on what it has written, but for what becomes of the producer
-    /// snapshots. Connections are gone.
+    /// Stops the broker, applies `snapshots` to its producer snapshots, and starts it on the same
+    /// data. All connections are closed.
     ///
     /// # Errors
-    /// It cannot, or does not come back.
+    /// Fails if the broker cannot be stopped or does not start again.
     fn restart(&mut self, how: Restart, snapshots: Snapshots) -> Result<(), PeerError>;
 }

@@ -1,5 +1,5 @@
-//! A bare node on files in memory, in virtual time. Requests and answers go through the wire's
-//! coding all the same, so that it shows what a version can say.
+//! An in-process node with in-memory files and virtual time. Requests and responses are still
+//! encoded and decoded, so they contain only the fields that their version supports.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,19 +13,18 @@ use verdict_core::wire::{Limits, Request, SIZE_BYTES, client, decode_request, en
 
 use super::{Answer, Peer, PeerError, Restart, Snapshots};
 
-/// How long an answer may take, in virtual time.
+/// The request timeout, in virtual time.
 const PATIENCE_MS: u64 = 120_000;
-/// When a node's life begins.
+/// The wall-clock time at which the node starts.
 const START_WALL_MS: i64 = 1_700_000_000_000;
 
-/// A request without an answer so far.
 struct Open {
     id: RequestId,
     api_key: i16,
     version: i16,
 }
 
-/// See the module.
+/// A [`Peer`] backed by an in-process node.
 pub struct NodePeer {
     machine: Machine,
     limits: Limits,
@@ -34,10 +33,10 @@ pub struct NodePeer {
 }
 
 impl NodePeer {
-    /// A node on empty files, with these settings.
+    /// Starts a node with no data and the given configs.
     ///
     /// # Errors
-    /// The node has no such setting.
+    /// Fails if a config is unknown or invalid.
     pub fn start<'a>(
         settings: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {

@@ -1,4 +1,4 @@
-//! A broker behind a socket, Apache Kafka or Verdict, over blocking connections.
+//! An Apache Kafka or Verdict broker, reached over blocking TCP connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
@@ -10,21 +10,21 @@ use verdict_core::wire::{Request, client};
 
 use super::{Answer, Peer, PeerError, Restart, Snapshots};
 
-/// How long an answer may take.
+/// How long to wait for a response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The largest answer that is read.
+/// The maximum size of a response.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// Stops a broker, does something to its snapshots and starts it again.
+/// A callback that stops a broker, modifies its producer snapshots and starts it again.
 pub type Restarter<'a> = Box<dyn FnMut(Restart, Snapshots) -> Result<(), String> + 'a>;
 
 struct Conn {
     stream: TcpStream,
-    /// API key and version of what has no answer yet; `None` where none will come.
+    /// API key and version of each in-flight request, or `None` if the request gets no response.
     open: VecDeque<Option<(i16, i16)>>,
 }
 
-/// See the module.
+/// A [`Peer`] reached over TCP.
 pub struct SocketPeer<'a> {
     address: String,
     conns: BTreeMap<String, Conn>,
@@ -32,7 +32,7 @@ pub struct SocketPeer<'a> {
 }
 
 impl<'a> SocketPeer<'a> {
-    /// A broker at `HOST:PORT`, and how it is restarted where that is possible.
+    /// Creates a peer for the broker at `HOST:PORT`. Without a `restarter`, restarts fail.
     #[must_use]
     pub const fn new(address: String, restarter: Option<Restarter<'a>>) -> Self {
         Self { address, conns: BTreeMap::new(), restarter }
@@ -50,7 +50,7 @@ impl<'a> SocketPeer<'a> {
 }
 
 impl Conn {
-    /// One frame without its size; `None` when the connection was closed.
+    /// Reads one frame without its size prefix. Returns `None` if the connection was closed.
     fn frame(&mut self) -> Result<Option<Bytes>, PeerError> {
         let mut size = [0; 4];
         match self.stream.read_exact(&mut size) {
@@ -94,12 +94,12 @@ impl Peer for SocketPeer<'_> {
         Ok(Answer::Response(Box::new(response)))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "a broker behind a socket has real time")]
+    #[expect(clippy::disallowed_methods, reason = "an external broker runs in real time")]
     fn wait_ms(&mut self, ms: u64) {
         std::thread::sleep(Duration::from_millis(ms));
     }
 
-    #[expect(clippy::disallowed_methods, reason = "a broker behind a socket has real time")]
+    #[expect(clippy::disallowed_methods, reason = "an external broker runs in real time")]
     fn wall_ms(&self) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
@@ -108,7 +108,8 @@ impl Peer for SocketPeer<'_> {
     fn restart(&mut self, how: Restart, snapshots: Snapshots) -> Result<(), PeerError> {
         self.conns.clear();
         let restarter = self.restarter.as_mut();
-        let restart = restarter.ok_or_else(|| PeerError::Restart("nobody said how".to_owned()))?;
+        let restart = restarter
+            .ok_or_else(|| PeerError::Restart("no restart command is configured".to_owned()))?;
         restart(how, snapshots).map_err(PeerError::Restart)
     }
 }

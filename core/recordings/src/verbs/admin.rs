@@ -1,4 +1,4 @@
-//! Topics and their records, as an administrator changes them.
+//! Steps that create topics, delete topics and delete records.
 
 use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kacrab_protocol::generated::delete_records_request::{
@@ -16,7 +16,8 @@ use crate::names::{Names, wire};
 
 const TIMEOUT_MS: i32 = 30_000;
 
-/// `topic NAME [PARTITIONS] [setting=value …]`: its name and the CreateTopics.
+/// `topic NAME [PARTITIONS] [setting=value …]`: returns the topic name and the CreateTopics
+/// request.
 pub(crate) fn create_topic(words: &[String], names: &Names) -> Result<(String, Call), Fault> {
     let mut args = Args::new(words.iter().map(String::as_str));
     let name = args.word("a name")?;
@@ -51,7 +52,7 @@ pub(super) fn show_deleted_topics(data: &DeleteTopicsResponseData, names: &Names
     each(results.collect())
 }
 
-/// `delete-records t-0@5 …`: DeleteRecords; `@-1` is everything.
+/// `delete-records t-0@5 …`: DeleteRecords. `@-1` deletes up to the high watermark.
 pub(super) fn delete_records(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let all = args.all("t-0@OFFSET", |word| {
         let (name, offset) = word.split_once('@')?;

@@ -1,4 +1,4 @@
-//! The broker itself: its features, its topics, its settings.
+//! Requests for a broker's features, metadata and configs.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::describe_configs_request::DescribeConfigsResource;
@@ -14,14 +14,15 @@ use super::{Call, code, each};
 use crate::args::{Args, Fault};
 use crate::names::{Names, wire};
 
-/// The only feature that recordings are about.
+/// The only feature that recordings use.
 const FEATURE: &str = "transaction.version";
-/// The number of ApiVersions.
+/// The API key of ApiVersions.
 const API_VERSIONS: i16 = 18;
-/// DescribeConfigs' number for brokers.
+/// The DescribeConfigs resource type for a broker.
 const BROKER: i8 = 4;
 
-/// `features transaction.version=N [safe|unsafe]`: UpdateFeatures, a downgrade when it says so.
+/// `features transaction.version=N [safe|unsafe]`: UpdateFeatures. `safe` and `unsafe` request a
+/// downgrade.
 pub(super) fn update_features(args: &mut Args<'_>, _: &mut Names) -> Result<Call, Fault> {
     let level = args.named(FEATURE)?.ok_or_else(|| format!("{FEATURE}=N is missing"))?;
     let upgrade_type = match (args.flag("safe"), args.flag("unsafe")) {
@@ -48,7 +49,7 @@ pub(super) fn show_updated(version: i16, data: &UpdateFeaturesResponseData) -> S
     each(results.collect())
 }
 
-/// `finalized`: ApiVersions, of which the level of transaction.version is shown.
+/// `finalized`: ApiVersions. Prints the finalized level of transaction.version.
 pub(super) fn finalized(args: &mut Args<'_>, _: &mut Names) -> Result<Call, Fault> {
     let version = args.version(4);
     if api_range(API_VERSIONS).is_none_or(|range| version > range.max) {
@@ -69,21 +70,21 @@ pub(super) fn show_finalized(data: &ApiVersionsResponseData) -> String {
     format!("{} {FEATURE}={}", code(data.error_code), level.as_deref().unwrap_or("absent"))
 }
 
-/// The answer to a version that is not served: which are.
+/// Formats the response to an unsupported ApiVersions version, which lists the supported versions.
 pub(super) fn show_unsupported(data: &ApiVersionsResponseData) -> String {
     let ranges = data.api_keys.iter();
     let all = ranges.map(|api| format!("{}:{}..{}", api.api_key, api.min_version, api.max_version));
     format!("{} {}", code(data.error_code), all.collect::<Vec<_>>().join(" "))
 }
 
-/// A Metadata of one topic.
+/// Builds a Metadata request for one topic.
 pub(crate) fn metadata(topic: KafkaString) -> Call {
     let topic = MetadataRequestTopic::default().with_name(Some(topic));
     let data = MetadataRequestData::default().with_topics(Some(vec![topic]));
     Call::new(12, Request::Metadata(data))
 }
 
-/// A DescribeConfigs of some of a broker's settings.
+/// Builds a DescribeConfigs request for the given broker configs.
 pub(crate) fn describe_broker<'a>(id: &str, keys: impl Iterator<Item = &'a str>) -> Call {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)

@@ -1,4 +1,4 @@
-//! Who coordinates what.
+//! The FindCoordinator step, and the coordinators that each request needs.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{FindCoordinatorRequestData, FindCoordinatorResponseData};
@@ -8,7 +8,7 @@ use super::{Call, code, each};
 use crate::args::{Args, Fault};
 use crate::names::Names;
 
-/// From this version on several keys are asked for.
+/// The first FindCoordinator version that accepts multiple keys.
 const SEVERAL: i16 = 4;
 /// The key type of a group.
 const GROUP: i8 = 0;
@@ -20,14 +20,15 @@ pub(super) fn find(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
     let key_type = match args.word("group or txn")? {
         "group" => GROUP,
         "txn" => TRANSACTION,
-        other => other.parse().map_err(|_| format!("group or txn, not {other}"))?,
+        other => other.parse().map_err(|_| format!("expected group or txn, got {other}"))?,
     };
     let keys: Vec<KafkaString> = args.all("a key", |key| Some(names.outside(key)))?;
     let version = args.version(6);
     if version >= SEVERAL {
         return Ok(Call::new(version, find_request(key_type, keys)));
     }
-    let [key] = <[KafkaString; 1]>::try_from(keys).map_err(|_| "one key, before v4")?;
+    let [key] =
+        <[KafkaString; 1]>::try_from(keys).map_err(|_| "versions before v4 accept only one key")?;
     let data = FindCoordinatorRequestData::default().with_key_type(key_type).with_key(key);
     Ok(Call::new(version, Request::FindCoordinator(data)))
 }
@@ -49,7 +50,7 @@ pub(super) fn show(version: i16, data: &FindCoordinatorResponseData, names: &Nam
     each(results.collect())
 }
 
-/// What a request needs the coordinator of.
+/// Returns the key type and key of each coordinator that `request` needs.
 pub(crate) fn coordinator_of(request: &Request) -> Vec<(i8, KafkaString)> {
     let found = match request {
         Request::InitProducerId(data) => {

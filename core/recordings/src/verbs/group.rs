@@ -1,4 +1,4 @@
-//! Members of groups, classic and of KIP-848, as far as transactions need them.
+//! Group membership steps for the classic and KIP-848 protocols, as needed to test transactions.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated::join_group_request::JoinGroupRequestProtocol;
@@ -25,7 +25,7 @@ fn instance(args: &mut Args<'_>) -> Result<Option<kacrab_protocol::KafkaString>,
     Ok(args.named::<String>("instance")?.map(|id| wire(&id)))
 }
 
-/// A subscription, version 0, to nothing.
+/// Encodes an empty version 0 subscription.
 fn subscription() -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);
@@ -112,8 +112,8 @@ pub(super) fn show_leave(version: i16, data: &LeaveGroupResponseData, names: &mu
     each(results.collect())
 }
 
-/// `member GROUP member=ID epoch=N [subscribe=TOPIC]`: ConsumerGroupHeartbeat; epoch 0 joins, -1
-/// leaves. The member's id is the file's.
+/// `member GROUP member=ID epoch=N [subscribe=TOPIC]`: ConsumerGroupHeartbeat. Epoch 0 joins and -1
+/// leaves. The recording chooses the member id.
 pub(super) fn member_of(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let epoch = args.named("epoch")?.unwrap_or(0);
     let topic = args.named::<String>("subscribe")?;

@@ -1,4 +1,4 @@
-//! Markers written by hand, and what partitions know of producers.
+//! The WriteTxnMarkers and DescribeProducers steps.
 
 use kacrab_protocol::generated::describe_producers_request::TopicRequest;
 use kacrab_protocol::generated::write_txn_markers_request::{
@@ -14,13 +14,13 @@ use super::{Call, code, each, places, result, writer};
 use crate::args::{Args, Fault};
 use crate::names::Names;
 
-/// `markers P1/1 commit|abort t-0 … [tv=N] [coordinator=N]`: WriteTxnMarkers. The coordinator's
-/// epoch is the newest that an answer showed, unless said otherwise.
+/// `markers P1/1 commit|abort t-0 … [tv=N] [coordinator=N]`: WriteTxnMarkers. The coordinator epoch
+/// defaults to the highest one seen in a response.
 pub(super) fn write(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let (producer_id, producer_epoch) = writer(args, names)?;
     let commit = args.flag("commit");
     if commit == args.flag("abort") {
-        return Err("commit or abort?".to_owned());
+        return Err("expected exactly one of commit and abort".to_owned());
     }
     let topics = places(args)?.into_iter().map(|(topic, partitions)| {
         WritableTxnMarkerTopic::default()

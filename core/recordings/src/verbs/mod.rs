@@ -1,7 +1,8 @@
-//! What can be asked: from words to requests, and from answers to words.
+//! The request steps of a recording: builds requests from arguments and formats responses as text.
 //!
-//! A verb is a row of [`VERBS`] and a function that builds its request; the answer is shown by what
-//! it is. One result stands alone, several have the name of what they are for in front.
+//! Each step has a row in [`VERBS`] with the function that builds its request. A response is
+//! formatted according to its type. A single result is printed alone. Multiple results are each
+//! prefixed with the name of their partition, topic or key.
 
 mod admin;
 mod cluster;
@@ -24,10 +25,10 @@ pub(crate) use self::cluster::{describe_broker, metadata};
 pub(crate) use self::coordinator::{coordinator_of, find_request};
 pub(crate) use self::transaction::describe_request;
 
-/// A request in a version.
+/// A request and its API version.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// The version.
+    /// The API version.
     pub version: i16,
     /// The request.
     pub request: Request,
@@ -41,7 +42,7 @@ impl Call {
 
 type Build = fn(&mut Args<'_>, &mut Names) -> Result<Call, Fault>;
 
-/// The verb that reads the answer to what was asked `later`.
+/// The step that reads the response to a request sent with `later`.
 pub const ANSWER: &str = "answer";
 
 const VERBS: &[(&str, Build)] = &[
@@ -72,33 +73,33 @@ const VERBS: &[(&str, Build)] = &[
     ("verify", transaction::verify),
 ];
 
-/// Whether a word is one of the verbs.
+/// Returns whether `word` is the name of a step.
 #[must_use]
 pub fn is_verb(word: &str) -> bool {
     word == ANSWER || VERBS.iter().any(|(verb, _)| *verb == word)
 }
 
-/// The request that a verb and its words ask for.
+/// Builds the request for a step from its arguments.
 ///
 /// # Errors
-/// The words are not the verb's.
+/// Fails if the step is unknown or its arguments are invalid.
 pub fn build<'a>(
     verb: &str,
     words: impl IntoIterator<Item = &'a str>,
     names: &mut Names,
 ) -> Result<Call, Fault> {
     let row = VERBS.iter().find(|(name, _)| *name == verb);
-    let (_, build) = row.ok_or_else(|| format!("nobody knows how to {verb}"))?;
+    let (_, build) = row.ok_or_else(|| format!("unknown step {verb}"))?;
     let mut args = Args::new(words);
     let call = build(&mut args, names)?;
     args.finish()?;
     Ok(call)
 }
 
-/// An answer as a file has it.
+/// Formats a response as it appears in a recording.
 ///
 /// # Errors
-/// It is none that any verb asks for.
+/// Fails if no step produces this type of response, or if fetched batches cannot be decoded.
 pub fn show(version: i16, response: &Response, names: &mut Names) -> Result<String, Fault> {
     Ok(match response {
         Response::InitProducerId(data) => transaction::show_init(version, data, names),
@@ -126,11 +127,11 @@ pub fn show(version: i16, response: &Response, names: &mut Names) -> Result<Stri
         Response::UpdateFeatures(data) => cluster::show_updated(version, data),
         Response::ApiVersions(data) => cluster::show_finalized(data),
         Response::ApiVersionsUnsupported(data) => cluster::show_unsupported(data),
-        other => return Err(format!("an answer that no verb asks for: {other:?}")),
+        other => return Err(format!("unexpected response type: {other:?}")),
     })
 }
 
-/// Kafka's name of an error.
+/// Returns Kafka's name for an error code.
 #[must_use]
 pub fn code(code: i16) -> String {
     let mut name = String::new();
@@ -143,13 +144,13 @@ pub fn code(code: i16) -> String {
     name
 }
 
-/// The name of an error, or what came instead of one.
+/// Formats an error code, followed by the text from `found` if the code is NONE.
 fn result(error_code: i16, found: impl FnOnce() -> String) -> String {
     let name = code(error_code);
     if error_code == 0 { format!("{name} {}", found()) } else { name }
 }
 
-/// One result alone, several with what they are for.
+/// Formats a single result alone, or multiple results sorted and prefixed with their names.
 fn each(mut results: Vec<(String, String)>) -> String {
     if let [(_, only)] = &results[..] {
         return only.clone();
@@ -160,10 +161,10 @@ fn each(mut results: Vec<(String, String)>) -> String {
     if all.is_empty() { "nothing".to_owned() } else { all.join(", ") }
 }
 
-/// Something of each of some partitions, under their topics.
+/// Per-partition values, grouped by topic.
 type ByTopic<T> = Vec<(String, Vec<T>)>;
 
-/// Partitions under their topics, in the order in which they are named.
+/// Groups partitions by topic, in order of first appearance.
 fn by_topic<T>(places: impl IntoIterator<Item = ((String, i32), T)>) -> ByTopic<(i32, T)> {
     let mut topics: ByTopic<(i32, T)> = Vec::new();
     for ((topic, index), value) in places {
@@ -175,7 +176,7 @@ fn by_topic<T>(places: impl IntoIterator<Item = ((String, i32), T)>) -> ByTopic<
     topics
 }
 
-/// Takes all partitions that are named, by topic.
+/// Takes all partition arguments and groups them by topic.
 fn places(args: &mut Args<'_>) -> Result<ByTopic<i32>, Fault> {
     let places = args.all("a partition", crate::args::place)?;
     let named = places.into_iter().map(|(topic, index)| ((topic.to_owned(), index), ()));
@@ -186,7 +187,7 @@ fn places(args: &mut Args<'_>) -> Result<ByTopic<i32>, Fault> {
     Ok(topics.into_iter().map(only).collect())
 }
 
-/// Takes `P1/0`.
+/// Takes a producer and epoch argument such as `P1/0`.
 fn writer(args: &mut Args<'_>, names: &Names) -> Result<(i64, i16), Fault> {
     let word = args.find(|word| word.contains('/').then_some(word));
     names.writer(word.ok_or("a producer is missing")?)
@@ -197,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_have_kafkas_names() {
+    fn error_codes_use_kafka_names() {
         assert_eq!(code(0), "NONE");
         assert_eq!(code(-1), "UNKNOWN_SERVER_ERROR");
         assert_eq!(code(47), "INVALID_PRODUCER_EPOCH");
@@ -205,11 +206,11 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_a_verb_does_not_know_is_a_fault() {
+    fn unknown_argument_is_rejected() {
         let mut names = Names::default();
         let fault = build("beat", ["g", "member=M1", "gen=1", "fast"], &mut names);
-        assert_eq!(fault.expect_err("M1 was never seen"), "no answer showed M1 so far");
+        assert_eq!(fault.expect_err("M1 was never seen"), "M1 has not appeared in a response yet");
         let fault = build("beat", ["g", "member=x", "gen=1", "fast"], &mut names);
-        assert_eq!(fault.expect_err("fast"), "\"fast\" means nothing here");
+        assert_eq!(fault.expect_err("fast"), "unexpected argument \"fast\"");
     }
 }

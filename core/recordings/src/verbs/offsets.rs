@@ -1,4 +1,4 @@
-//! A group's offsets: committed plainly, in a transaction, and read back.
+//! Steps that commit group offsets, with or without a transaction, and fetch them.
 
 use kacrab_protocol::generated::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -20,12 +20,12 @@ use super::{ByTopic, Call, by_topic, code, each, places, result, writer};
 use crate::args::{Args, Fault, place};
 use crate::names::{Names, wire};
 
-/// From this version of OffsetFetch on several groups are asked for.
+/// The first OffsetFetch version that accepts multiple groups.
 const GROUPS: i16 = 8;
-/// From this version of TxnOffsetCommit on topics go by their ids.
+/// The first TxnOffsetCommit version that identifies topics by id.
 const TXN_BY_ID: i16 = 6;
 
-/// An offset for each of some partitions, by topic: `t-0@5 …`.
+/// Takes the `t-0@5 …` arguments and groups the offsets by topic.
 fn positions(args: &mut Args<'_>) -> Result<ByTopic<(i32, i64)>, Fault> {
     let all = args.all("t-0@OFFSET", |word| {
         let (name, offset) = word.split_once('@')?;
@@ -35,7 +35,7 @@ fn positions(args: &mut Args<'_>) -> Result<ByTopic<(i32, i64)>, Fault> {
     Ok(by_topic(all))
 }
 
-/// The metadata kept beside an offset, of so many characters.
+/// Returns offset metadata of the length given by `metadata=LENGTH`.
 fn metadata(args: &mut Args<'_>) -> Result<String, Fault> {
     Ok("m".repeat(args.named("metadata")?.unwrap_or(0)))
 }
@@ -120,7 +120,7 @@ pub(super) fn show_txn_commit(data: &TxnOffsetCommitResponse, names: &Names) -> 
     each(results.collect())
 }
 
-/// `committed GROUP t-0 … [stable]`: OffsetFetch; `stable` waits for open transactions.
+/// `committed GROUP t-0 … [stable]`: OffsetFetch. `stable` sets `require_stable`.
 pub(super) fn committed(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let version = args.version(9);
     let require_stable = args.flag("stable");

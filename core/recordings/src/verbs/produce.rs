@@ -1,4 +1,4 @@
-//! Records, with and without a producer id.
+//! The Produce step, with or without a producer id.
 
 use kacrab_protocol::generated::ProduceResponseData;
 use verdict_core::batch::{BatchBuilder, ScreenLimits, screen};
@@ -9,12 +9,12 @@ use super::{Call, each, places, result};
 use crate::args::{Args, Fault};
 use crate::names::Names;
 
-/// From this version on topics go by their ids.
+/// The first version that identifies topics by id.
 const BY_ID: i16 = 13;
 
-/// `produce [TX] [P1/0 seq=N] t-0 … [xCOUNT] [at=MS] [acks=N] [key=K] [value=V]
-/// [plain|flagged]`: Produce, one batch a partition. With a transactional id the batches are transactional, unless `plain`;
-/// `flagged` makes them so without an id.
+/// `produce [TX] [P1/0 seq=N] t-0 … [xCOUNT] [at=MS] [acks=N] [key=K] [value=V] [plain|flagged]`:
+/// Produce, with one batch per partition. With a transactional id the batches are transactional
+/// unless `plain` is given. `flagged` sets the transactional flag even without an id.
 pub(super) fn produce(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let known = args.find(|word| word.contains('/').then_some(word));
     let producer = known.map(|word| names.writer(word)).transpose()?;
@@ -25,7 +25,7 @@ pub(super) fn produce(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fa
     let at_ms = names.time_ms(args.named("at")?.unwrap_or(0));
     let mut batch = BatchBuilder::new(at_ms);
     if let Some((producer_id, epoch)) = producer {
-        let sequence = args.named("seq")?.ok_or("a producer's batch has seq=N")?;
+        let sequence = args.named("seq")?.ok_or("seq=N is required with a producer id")?;
         batch = batch.producer(producer_id, epoch, sequence);
     }
     if flagged || (id.is_some() && !plain) {

@@ -1,4 +1,4 @@
-//! What readers see: Fetch and ListOffsets.
+//! The Fetch and ListOffsets steps.
 
 use bytes::{Bytes, BytesMut};
 use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
@@ -15,21 +15,21 @@ use super::{Call, code, each, places, result};
 use crate::args::{Args, Fault};
 use crate::names::{Looks, Names, wire};
 
-/// From this version on topics go by their ids.
+/// The first Fetch version that identifies topics by id.
 const BY_ID: i16 = 13;
 
-/// Whether only what is committed is to be seen; it must be said.
+/// Takes the isolation level, which is a required argument.
 fn isolation(args: &mut Args<'_>) -> Result<i8, Fault> {
     match (args.flag("committed"), args.flag("uncommitted")) {
         (true, false) => Ok(1),
         (false, true) => Ok(0),
-        _ => Err("committed or uncommitted?".to_owned()),
+        _ => Err("expected exactly one of committed and uncommitted".to_owned()),
     }
 }
 
-/// `read t-0 … committed|uncommitted [from=N] [max=BYTES] [wait=MS] [records|bytes]`: Fetch, without
-/// a session. With `records` the records are shown and not the batches, with `bytes` what markers
-/// are made of.
+/// `read t-0 … committed|uncommitted [from=N] [max=BYTES] [wait=MS] [records|bytes]`: Fetch without
+/// a session. `records` prints records instead of batches, and `bytes` prints the encoding of
+/// markers.
 pub(super) fn fetch(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let version = args.version(12);
     let isolation_level = isolation(args)?;
@@ -112,7 +112,7 @@ fn show_partition(
         words.push(format!("start={}", partition.log_start_offset));
     }
     for batch in batches(records) {
-        let batch = batch.map_err(|fault| format!("a damaged batch: {fault:?}"))?;
+        let batch = batch.map_err(|fault| format!("corrupt batch: {fault:?}"))?;
         match names.looks {
             Looks::Batches => words.push(show_batch(&batch, names)),
             Looks::Records => words.extend(show_records(&batch)?),
@@ -131,7 +131,7 @@ fn show_partition(
     Ok(words.join(" "))
 }
 
-/// `[0..2 tx P1/0 seq=0]`, `[3 COMMIT P1/1]`, `[4]`.
+/// Formats a batch as `[0..2 tx P1/0 seq=0]`, `[3 COMMIT P1/1]` or `[4]`.
 fn show_batch(batch: &CheckedBatch, names: &mut Names) -> String {
     let header = batch.header();
     let (first, last) = (header.base_offset, header.last_offset());
@@ -154,10 +154,10 @@ fn show_batch(batch: &CheckedBatch, names: &mut Names) -> String {
 
 fn all_records(batch: &CheckedBatch) -> Result<Vec<Record>, Fault> {
     let all = records(batch).collect::<Result<Vec<_>, _>>();
-    all.map_err(|fault| format!("a damaged record: {fault:?}"))
+    all.map_err(|fault| format!("corrupt record: {fault:?}"))
 }
 
-/// `@0 k=v1`, for each record that is for applications.
+/// Formats each data record as `@0 k=v1`.
 fn show_records(batch: &CheckedBatch) -> Result<Vec<String>, Fault> {
     if batch.header().is_control() {
         return Ok(Vec::new());
@@ -173,8 +173,8 @@ fn show_records(batch: &CheckedBatch) -> Result<Vec<String>, Fault> {
     Ok(all_records(batch)?.into_iter().map(show).collect())
 }
 
-/// `[3 attributes=0x30 P1/1 seq=-1 timed 00000001=0000:epoch]` of a marker, nothing of other
-/// batches. The coordinator's epoch differs from run to run; whether it is one is shown.
+/// Formats a marker as `[3..3 attributes=0x30 P1/1 seq=-1 timed 00000001=0000:epoch]` and skips
+/// other batches. The coordinator epoch varies between runs, so a valid one is printed as `epoch`.
 fn show_bytes(batch: &CheckedBatch, names: &mut Names) -> Result<Vec<String>, Fault> {
     let header = batch.header();
     if !header.is_control() {
@@ -220,7 +220,8 @@ pub(super) fn list(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
         _ => None,
     });
     let at_ms = args.named("at")?.map(|ms| names.time_ms(ms));
-    let timestamp = special.or(at_ms).ok_or("earliest, latest, max, local or at=MS?")?;
+    let timestamp =
+        special.or(at_ms).ok_or("expected one of earliest, latest, max, local and at=MS")?;
     let topics = places(args)?.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|index| {
             ListOffsetsPartition::default()

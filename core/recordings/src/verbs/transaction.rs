@@ -1,4 +1,4 @@
-//! Transactions as their producer and their coordinator see them.
+//! Steps for the transaction coordinator APIs.
 
 use kacrab_protocol::generated::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -15,7 +15,7 @@ use super::{Call, code, each, places, result, writer};
 use crate::args::{Args, Fault};
 use crate::names::{Names, wire};
 
-/// Transactions time out after this when a file does not say otherwise.
+/// The default transaction timeout.
 const TIMEOUT_MS: i32 = 60_000;
 
 /// `init [TX] [P1/0] [timeout=MS] [2pc] [keep]`: InitProducerId.
@@ -47,7 +47,7 @@ pub(super) fn show_init(
     })
 }
 
-/// `add TX P1/0 [t-0 …]`: AddPartitionsToTxn as a client sends it, so up to v3.
+/// `add TX P1/0 [t-0 …]`: AddPartitionsToTxn as sent by a client (up to v3).
 pub(super) fn add(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let (producer_id, producer_epoch) = writer(args, names)?;
     let topics = if args.flag("nothing") { Vec::new() } else { places(args)? };
@@ -64,8 +64,8 @@ pub(super) fn add(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault>
     Ok(Call::new(args.version(3), Request::AddPartitionsToTxn(data)))
 }
 
-/// `verify TX P1/0 t-0 … [add]`: AddPartitionsToTxn as a partition's leader sends it: whether the
-/// partitions are in the transaction, or to add them.
+/// `verify TX P1/0 t-0 … [add]`: AddPartitionsToTxn as sent by a partition leader. Verifies that
+/// the partitions are in the transaction or, with `add`, adds them.
 pub(super) fn verify(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let (producer_id, producer_epoch) = writer(args, names)?;
     let verify_only = !args.flag("add");
@@ -119,7 +119,7 @@ pub(super) fn end(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault>
     let (producer_id, producer_epoch) = writer(args, names)?;
     let commit = args.flag("commit");
     if commit == args.flag("abort") {
-        return Err("commit or abort?".to_owned());
+        return Err("expected exactly one of commit and abort".to_owned());
     }
     let data = EndTxnRequestData::default()
         .with_transactional_id(names.outside(args.word("a transactional id")?))
@@ -156,7 +156,7 @@ pub(super) fn show_describe(data: &DescribeTransactionsResponseData, names: &mut
             let mut places: Vec<String> = Vec::new();
             for topic in &state.topics {
                 let name = names.own(topic.topic.as_str());
-                // Which partition a group's offsets go to depends on its name's suffix.
+                // The offsets partition of a group depends on the run's suffix, so omit its index.
                 let is_internal = name.starts_with("__");
                 places.extend(topic.partitions.iter().map(|index| match is_internal {
                     true => name.to_owned(),
@@ -180,8 +180,8 @@ pub(super) fn show_describe(data: &DescribeTransactionsResponseData, names: &mut
     each(results.collect())
 }
 
-/// `list-txns [STATE …] [pid=P1] [longer=MS] [like=REGEX]`: ListTransactions. Those of other runs
-/// are left out.
+/// `list-txns [STATE …] [pid=P1] [longer=MS] [like=REGEX]`: ListTransactions. Transactions from
+/// other runs are not printed.
 pub(super) fn list(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
     let states = std::iter::from_fn(|| args.find(Some)).map(wire).collect();
     let producers = args.named::<String>("pid")?;

@@ -1,4 +1,4 @@
-//! A recording told as a history: what was asked of transactions, and what was answered.
+//! Converts a recording to a history of transactional requests and responses.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::LazyLock;
@@ -10,23 +10,24 @@ use verdict_recordings::names::Names;
 use verdict_recordings::{Recording, verbs};
 use verdict_sim::history::{ClientId, Event, History, TxnAsk};
 
-/// Every step takes this long.
+/// The duration of every step.
 const STEP_US: u64 = 1_000;
-/// How long a broker is away when it starts again.
+/// The downtime of a broker restart.
 const RESTART_US: u64 = 15_000_000;
-/// More producers and members than any recording has.
+/// An upper bound on the number of producers in a recording.
 const NAMED: i64 = 8_000;
-/// CONCURRENT_TRANSACTIONS, as the broker says it when it is busy.
+/// The error code of CONCURRENT_TRANSACTIONS.
 const BUSY: i16 = 51;
 
-/// Errors of requests that are refused before anybody looks at the transactional id: they say
-/// nothing about it, and are not told. TOPIC_AUTHORIZATION_FAILED, INVALID_REQUEST and
-/// INVALID_TRANSACTION_TIMEOUT.
+/// Errors that are returned before the coordinator looks up the transactional id. They reveal
+/// nothing about its state, so such requests are omitted from the history:
+/// TOPIC_AUTHORIZATION_FAILED, INVALID_REQUEST and INVALID_TRANSACTION_TIMEOUT.
 const NOT_ABOUT_THE_ID: [i16; 3] = [29, 42, 50];
-/// INVALID_PRODUCER_EPOCH, as requests of old say it, and PRODUCER_FENCED as others do.
+/// The fencing errors: INVALID_PRODUCER_EPOCH in older request versions, PRODUCER_FENCED in newer
+/// ones.
 const FENCED: [i16; 2] = [47, 90];
 
-/// Names for whoever a recording shows.
+/// Predefined names for every producer and member that a recording can mention.
 static NAMES: LazyLock<Names> = LazyLock::new(|| {
     let mut names = Names::default();
     (1..=NAMED).for_each(|id| drop(names.producer(id)));
@@ -34,16 +35,16 @@ static NAMES: LazyLock<Names> = LazyLock::new(|| {
     names
 });
 
-/// Whose answers are told.
+/// The responses that the history is built from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answers {
-    /// Those that were recorded.
+    /// The responses recorded from Apache Kafka.
     Kafkas,
-    /// With Verdict's better ones.
+    /// Verdict's responses, including its intentional deviations.
     Verdicts,
 }
 
-/// One request about a transaction, as the model sees it.
+/// A transactional request, as the model sees it.
 #[derive(Clone)]
 struct Asked {
     id: u32,
@@ -52,10 +53,11 @@ struct Asked {
     ask: TxnAsk,
 }
 
-/// What was asked `later`: its requests with their numbers.
+/// A step sent with `later`: its numbered requests, and whether the response contains a producer
+/// id.
 type Open = (Vec<(u64, Asked)>, bool);
 
-/// The history so far.
+/// Builds a history from the lines of a recording.
 #[derive(Clone)]
 pub(crate) struct Telling {
     answers: Answers,
@@ -66,23 +68,23 @@ pub(crate) struct Telling {
     numbers: BTreeMap<String, u32>,
     clients: BTreeMap<String, ClientId>,
     open: BTreeMap<String, VecDeque<Open>>,
-    /// Partitions that were written to beside all transactions: what they know of a producer is
-    /// not what its coordinator does.
+    /// Partitions that were written to outside the transaction protocol, so their producer state
+    /// may differ from the coordinator's.
     beside: BTreeSet<String>,
 }
 
-/// The first line where Verdict's answer is a better one.
+/// Returns the first line at which Verdict intentionally differs from Kafka.
 pub(crate) fn first_better_line(recording: &Recording) -> Option<usize> {
     let is_better = |line: &Line| matches!(line, Line::Ask(ask) if ask.ours.is_some());
     recording.lines.iter().position(is_better).map(|at| at + 1)
 }
 
-/// The number of an error; `None` when it is no error's name.
+/// Returns the code of the named error, or `None` if there is no such error.
 fn error_code(name: &str) -> Option<i16> {
     (-1..=200).find(|code| verbs::code(*code) == name)
 }
 
-/// The errors of an answer, in their order.
+/// Returns the error codes in a response, in order.
 fn codes(answer: &str) -> Vec<i16> {
     let is_name = |word: &&str| word.chars().all(|c| c.is_ascii_uppercase() || "_0123".contains(c));
     answer.split([' ', ',']).filter(is_name).filter_map(error_code).collect()
@@ -98,13 +100,14 @@ impl Telling {
         Self { answers, history, names, at_us, next, numbers, clients, open, beside }
     }
 
-    /// How many requests were told.
+    /// Returns the number of requests in the history.
     pub(crate) fn asked(&self) -> usize {
         let asked = |event: &Event| matches!(event, Event::TxnAsked { .. });
         self.history.entries.iter().filter(|entry| asked(&entry.event)).count()
     }
 
-    /// Tells a line. `busy_before` says that the broker was busy the first time.
+    /// Adds a line to the history. With `busy_before`, the first attempt fails with
+    /// CONCURRENT_TRANSACTIONS.
     pub(crate) fn line(&mut self, line: &Line, busy_before: bool) {
         self.at_us += STEP_US;
         match line {
@@ -127,14 +130,14 @@ impl Telling {
         };
         if ask.verb == verbs::ANSWER {
             let open = self.open.get_mut(&ask.conn).and_then(VecDeque::pop_front);
-            let (asked, tells) = open.expect("something was asked");
+            let (asked, tells) = open.expect("a request is in flight");
             return self.answered(&ask.conn, &asked, answer, tells);
         }
         let flag = |flag: &str| ask.words.iter().any(|word| word == flag);
         let is_step =
             |word: &&str| !["once", "later"].contains(word) && !word.starts_with("times=");
         let words: Vec<&str> = ask.words.iter().map(String::as_str).filter(is_step).collect();
-        let call = verbs::build(&ask.verb, words, &mut self.names).expect("a step that was asked");
+        let call = verbs::build(&ask.verb, words, &mut self.names).expect("the step is valid");
         if let Request::UpdateFeatures(update) = &call.request {
             for level in update.feature_updates.iter().map(|update| update.max_version_level) {
                 self.history.push(self.at_us, 0, Event::Level { level });
@@ -175,7 +178,7 @@ impl Telling {
         }
     }
 
-    /// The same was asked many times, and each raised the epoch by one.
+    /// Records the result of a repeated request, where each repetition bumped the epoch by one.
     fn many_more(&mut self, asked: &[(u64, Asked)], last: &str) {
         let writer = last.split_whitespace().find_map(|word| self.names.writer(word).ok());
         if let ([(_, asked)], Some((pid, epoch))) = (asked, writer) {
@@ -184,16 +187,16 @@ impl Telling {
     }
 
     fn number(&mut self, name: &str) -> u32 {
-        let next = u32::try_from(self.numbers.len()).expect("few names");
+        let next = u32::try_from(self.numbers.len()).expect("the number of names fits in u32");
         *self.numbers.entry(name.to_owned()).or_insert(next)
     }
 
-    /// The number of a partition or a group.
+    /// Returns the numeric id of a partition or group.
     fn small(&mut self, name: &str) -> u16 {
-        u16::try_from(self.number(name)).expect("few names")
+        u16::try_from(self.number(name)).expect("the number of names fits in u16")
     }
 
-    /// What a request asks of transactions, and whether its answer tells a producer.
+    /// Returns the model requests for `request`, and whether its response contains a producer id.
     fn about_transactions(&mut self, version: i16, request: &Request) -> (Vec<Asked>, bool) {
         let (id, pid, epoch, all) = match request {
             Request::InitProducerId(data) => {
@@ -240,7 +243,7 @@ impl Telling {
         (all.into_iter().map(|ask| Asked { id, pid, epoch, ask }).collect(), tells)
     }
 
-    /// A leader asks as a batch makes it ask, for one partition after the other.
+    /// Models a leader's verification request as one Produce per partition.
     fn verified(&mut self, data: &AddPartitionsToTxnRequestData) -> Vec<Asked> {
         let mut all = Vec::new();
         for transaction in &data.transactions {
@@ -257,7 +260,8 @@ impl Telling {
         all
     }
 
-    /// Markers that nobody's coordinator sent, and batches outside a transaction.
+    /// Records the partitions that receive markers not sent by a coordinator, or non-transactional
+    /// batches with a producer id.
     fn note_what_is_beside(&mut self, request: &Request) {
         match request {
             Request::WriteTxnMarkers(data) => {
@@ -280,7 +284,7 @@ impl Telling {
         }
     }
 
-    /// One for each partition that a batch of the transaction goes to.
+    /// Returns one model request per partition that receives a transactional batch.
     fn produced(&mut self, version: i16, data: &ProduceRequest) -> Vec<Asked> {
         let Some(id) = data.transactional_id.as_ref().map(ToString::to_string) else {
             return Vec::new();
@@ -302,7 +306,8 @@ impl Telling {
     }
 
     fn push(&mut self, conn: &str, event: Event) {
-        let next = ClientId::try_from(self.clients.len() + 1).expect("few connections");
+        let next = ClientId::try_from(self.clients.len() + 1)
+            .expect("the number of connections fits in a client id");
         let client = *self.clients.entry(conn.to_owned()).or_insert(next);
         self.at_us += STEP_US;
         self.history.push(self.at_us, client, event);
@@ -319,7 +324,8 @@ impl Telling {
         sent
     }
 
-    /// The answer, to each of what was asked. `tells` says that it names a producer.
+    /// Records the response to each model request. `returns_producer` is whether the response
+    /// contains a producer id.
     fn answered(&mut self, conn: &str, asked: &[(u64, Asked)], answer: &str, tells: bool) {
         let codes = codes(answer);
         let told = answer.split_whitespace().find_map(|word| self.names.writer(word).ok());
@@ -328,7 +334,7 @@ impl Telling {
             let is_data = each || matches!(asked.ask, TxnAsk::CommitOffsets { .. });
             let code = match (each, is_data) {
                 (true, _) => codes.get(at).copied(),
-                // One that was staged says that the group is in the transaction.
+                // One accepted offset shows that the group is in the transaction.
                 (_, true) => codes.iter().min_by_key(|code| **code != 0).copied(),
                 _ => codes.iter().max_by_key(|code| (**code != 0, **code != 55)).copied(),
             };

@@ -1,7 +1,8 @@
-//! What there is and what goes on, in numbers: for whoever watches a broker.
+//! Metrics of a broker's topics, partitions, groups and transactions, for monitoring.
 //!
-//! [`Survey`] looks at everything in short steps, between which the broker does other things. So the
-//! numbers are not all of one moment; those of one partition or transaction are.
+//! A [`Survey`] collects them in short steps, and the broker does other work between the steps. The
+//! result is therefore not a point-in-time snapshot, but the values of any one partition or
+//! transaction are consistent.
 
 mod survey;
 
@@ -15,116 +16,119 @@ use crate::partition::ProducerDescription;
 use crate::txn::OpenTransaction;
 use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 
-/// A topic in numbers.
+/// The metrics of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicFigures {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// How much went in and out.
+    /// The produce and fetch totals.
     pub traffic: TopicTraffic,
-    /// Its partitions, in order.
+    /// The metrics of each partition, by index.
     pub partitions: Vec<PartitionFigures>,
 }
 
-/// A partition in numbers.
+/// The metrics of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFigures {
-    /// Whether it is served here.
+    /// Whether this broker leads the partition.
     pub is_led: bool,
-    /// Whether another member of the cluster serves it.
+    /// Whether another broker leads the partition.
     pub is_led_elsewhere: bool,
-    /// Its first offset.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The offset behind its last record.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Up to where everybody may read.
+    /// The high watermark.
     pub high_watermark: Offset,
-    /// Up to where read_committed may read.
+    /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// When a record of the transaction that holds that offset came last, by the wall clock; -1 when
-    /// none does.
+    /// The wall-clock time of the latest record of the transaction that blocks the last stable
+    /// offset, or -1 if there is no such transaction.
     pub held_since_ms: i64,
-    /// Bytes of its segments.
+    /// The total size of the segments, in bytes.
     pub bytes: u64,
 }
 
-/// A partition whose last stable offset is held by an open transaction, for as long as the survey took
-/// to look at the transactions as well.
+/// A partition whose last stable offset is blocked by an open transaction, and was still blocked by
+/// it after the transactions were scanned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldPartition {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
-    /// Up to where read_committed may read.
+    /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// How many records it does not show yet.
+    /// The number of offsets between the last stable offset and the high watermark.
     pub hidden: u64,
-    /// Whose transaction it is, as the partition knows it.
+    /// The partition's state for the producer of the transaction.
     pub producer: ProducerDescription,
 }
 
-/// A group in numbers.
+/// The metrics of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupFigures {
-    /// Its id, its state, and how many members it has.
+    /// The group's id, state and member count.
     pub group: SeenGroup,
-    /// Its members; none when there are too many of all groups.
+    /// The members. Empty if the limit on members and offsets across all groups was reached.
     pub members: Vec<SeenMember>,
-    /// What it has committed, by partition.
+    /// The committed offsets, ordered by partition.
     pub offsets: Vec<CommittedOffset>,
-    /// Whether members or offsets are missing, because there are too many of all groups.
+    /// Whether members or offsets were omitted because the limit across all groups was reached.
     pub is_cut: bool,
 }
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Where.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The offset.
+    /// The committed offset.
     pub offset: Offset,
-    /// Up to where there was something to read when that was looked at.
+    /// The partition's high watermark at the time of the scan.
     pub end: Offset,
 }
 
 impl CommittedOffset {
-    /// How many records the group has not read. Clients may commit any number; one below 0 stands
-    /// before the first record.
+    /// Returns the consumer lag. Clients may commit any value, so a negative offset is treated as
+    /// 0.
     #[must_use]
     pub fn lag(&self) -> u64 {
         u64::try_from(self.end - self.offset.max(0)).unwrap_or(0)
     }
 }
 
-/// A broker in numbers.
+/// The metrics of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// All topics, by name.
+    /// All topics, ordered by name.
     pub topics: Vec<TopicFigures>,
-    /// Partitions whose last stable offset is held by an open transaction.
+    /// Partitions whose last stable offset is blocked by an open transaction.
     pub held: Vec<HeldPartition>,
-    /// Whether logs that were found at the start are open: until then they are not served, and whole.
+    /// Whether the logs found at startup have been opened. Until then they appear as not led,
+    /// although they are intact.
     pub knows_logs: bool,
-    /// Groups that are coordinated here.
+    /// The number of groups that this broker coordinates.
     pub groups: usize,
-    /// Whether these are all there are: a coordinator that begins has yet to read its log.
+    /// Whether the group metrics are complete, that is, all partitions of `__consumer_offsets` are
+    /// loaded on this broker.
     pub knows_groups: bool,
-    /// What each of them does.
+    /// The metrics of each group.
     pub group_figures: Vec<GroupFigures>,
-    /// Transactional ids that are coordinated here.
+    /// The number of transactional ids that this broker coordinates.
     pub transactional_ids: usize,
-    /// As of groups.
+    /// Whether the transaction metrics are complete, that is, all partitions of
+    /// `__transaction_state` are loaded on this broker.
     pub knows_transactions: bool,
-    /// Transactions that are not over, oldest first.
+    /// Transactions that have not completed, oldest first.
     pub transactions: Vec<OpenTransaction>,
-    /// When each transaction that nobody has decided began, by the wall clock, oldest first.
+    /// The wall-clock start time of each transaction in the `Ongoing` state, oldest first.
     pub open_since_ms: Vec<i64>,
 }
 
 impl View<'_> {
-    /// The broker in numbers, as they are now. It looks at every partition, group and transactional
-    /// id at once; a broker that serves takes a [`Survey`].
+    /// Returns the current metrics. This scans every partition, group and transactional id in one
+    /// call, so a broker that is serving requests should use a [`Survey`] instead.
     #[must_use]
     pub fn figures(&self) -> Figures {
         let mut survey = Survey::default();

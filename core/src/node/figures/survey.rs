@@ -1,4 +1,4 @@
-//! A look at everything, a few things at a time.
+//! Collects broker metrics incrementally.
 
 use alloc::vec::Vec;
 
@@ -12,47 +12,47 @@ use crate::types::{
     CONSUMER_OFFSETS_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicName, TopicPartition,
 };
 
-/// Things that are looked at in one step: some tens of microseconds.
+/// Number of items scanned per step. A step takes some tens of microseconds.
 const LOOKS_AT_ONCE: usize = 256;
 
-/// Members of all groups, and their offsets, that are kept at most.
+/// Maximum number of members and offsets collected across all groups.
 const OF_GROUPS_MAX: usize = 100_000;
 
-/// Where a survey goes on.
+/// The position at which a scan resumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    /// Behind the last partition that was looked at.
+    /// After the last scanned partition.
     #[default]
     Topics,
-    /// With the groups of this partition of `__consumer_offsets`.
+    /// At the groups of this partition of `__consumer_offsets`.
     Groups(i32),
-    /// With what the group in this place has.
+    /// At the members and offsets of the group with this index.
     Group(usize),
-    /// With the transactional ids of this partition of `__transaction_state`.
+    /// At the transactional ids of this partition of `__transaction_state`.
     Transactions(i32),
-    /// With the partition in this place that was held: its transaction may have ended before the
-    /// transactions were looked at.
+    /// At the blocked partition with this index. It is checked again, because its transaction may
+    /// have ended before the transactions were scanned.
     Held(usize),
     Done,
 }
 
-/// A look at everything that is under way.
+/// A metrics scan in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     figures: Figures,
     stage: Stage,
-    /// The last partition that was looked at of a group with many.
+    /// The last scanned partition of a group whose offsets take more than one step.
     after: Option<TopicPartition>,
-    /// Partitions so far of `__consumer_offsets`.
+    /// Number of `__consumer_offsets` partitions scanned so far.
     group_logs: i32,
-    /// And of `__transaction_state`.
+    /// Number of `__transaction_state` partitions scanned so far.
     transaction_logs: i32,
-    /// Members and offsets of groups so far.
+    /// Number of group members and offsets collected so far.
     of_groups: usize,
 }
 
 impl Survey {
-    /// What was seen.
+    /// Returns the collected metrics.
     #[must_use]
     pub fn into_figures(self) -> Figures {
         self.figures
@@ -60,7 +60,7 @@ impl Survey {
 }
 
 impl View<'_> {
-    /// Looks at the next few things; whether that was all.
+    /// Advances the scan by one step. Returns whether the scan is complete.
     pub fn look(&self, survey: &mut Survey) -> bool {
         let mut left = LOOKS_AT_ONCE;
         while left > 0 && survey.stage != Stage::Done {
@@ -78,7 +78,7 @@ impl View<'_> {
         survey.stage == Stage::Done
     }
 
-    /// Goes on with the topic that was looked at last, or with the one behind it.
+    /// Scans more partitions of the current topic, or moves to the next topic.
     fn next_partitions(&self, figures: &mut Figures, left: usize) -> (Stage, usize) {
         let broker = self.broker;
         let Figures { topics, held, .. } = figures;
@@ -137,7 +137,7 @@ impl View<'_> {
         }
     }
 
-    /// Whether that many partitions are all that a topic has.
+    /// Returns whether `topic` has exactly `partitions` partitions or does not exist.
     fn are_all(&self, topic: &str, partitions: i32) -> bool {
         self.broker.meta.topic(topic).is_none_or(|topic| topic.partitions == partitions)
     }

@@ -1,11 +1,13 @@
-//! What a member says waits here until it is sure to be true.
+//! Holds a clustered broker's outputs until it is safe to send them.
 //!
-//! 1. What the transaction coordinator says waits until the turns that it has
-//!    [gone ahead of](crate::cluster::Told::InLine) are committed.
-//! 2. The answer to a change of the metadata waits, briefly, until the other members have it.
-//! 3. What rests on memory leaves only while nobody else can lead in this member's place.
+//! 1. Outputs of the transaction coordinator wait until the [pipelined
+//!    turns](crate::cluster::Told::InLine) they depend on are committed.
+//! 2. The response to a metadata change waits briefly for the change to reach the other brokers.
+//! 3. A response based on in-memory state is sent only while no other broker can have taken over
+//!    from this one.
 //!
-//! What never will be true goes with its connection: the client asks again, somewhere else.
+//! If a response can never be sent safely, its connection is closed, so that the client retries on
+//! another broker.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -18,16 +20,16 @@ use crate::mark;
 use crate::time::Timestamp;
 use crate::wire::{Request, Response};
 
-/// An output, and when the node gave it.
+/// An output and the time at which the broker produced it.
 type Held = (Timestamp, Output);
 
-/// Outputs on their way out.
+/// The queues of outputs that have not been passed to the driver yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gate {
-    /// Requests that have not ended.
+    /// In-flight requests and their connections.
     open: BTreeMap<RequestId, ConnId>,
     uncommitted: BTreeMap<ConfirmId, Vec<Held>>,
-    /// With the number of the metadata that others are to have read up to.
+    /// Responses to metadata changes, each with the metadata end that the other brokers must reach.
     unspread: VecDeque<(u64, Held)>,
     unproven: VecDeque<Held>,
     free: VecDeque<Output>,
@@ -42,7 +44,8 @@ impl Gate {
         self.open.retain(|_, of| *of != conn);
     }
 
-    /// Takes an output. `changed` is where the metadata end, if it follows from this node's change.
+    /// Queues an output. `changed` is the metadata end if the output results from this broker's own
+    /// metadata change.
     pub(super) fn take(
         &mut self,
         now: Timestamp,
@@ -65,14 +68,14 @@ impl Gate {
         }
         mark!(AnswerHeld);
         match output {
-            // The file may be another by then.
+            // The file may be replaced while the response is held.
             Output::Respond { id, response } if !response.files().is_empty() => self.dismiss(id),
             Output::Respond { id, .. } if membership.is_out() => self.dismiss(id),
             output => self.unproven.push_back((known_at, output)),
         }
     }
 
-    /// Lets go of what has waited long enough.
+    /// Releases the outputs whose conditions are now met.
     pub(super) fn release(&mut self, now: Timestamp, broker: &Broker, membership: &Membership) {
         while let Some(first) =
             self.uncommitted.first_entry().filter(|first| broker.is_confirmed(*first.key()))
@@ -91,7 +94,8 @@ impl Gate {
         }
     }
 
-    /// The life is over: nothing that waits for it comes true.
+    /// Handles the end of the incarnation: drops the outputs that wait for a commit or the lease,
+    /// and disconnects their clients.
     pub(super) fn fall(&mut self) {
         let uncommitted = core::mem::take(&mut self.uncommitted).into_values().flatten();
         for (_, output) in uncommitted.chain(core::mem::take(&mut self.unproven)) {
@@ -101,7 +105,7 @@ impl Gate {
         }
     }
 
-    /// Sends all clients elsewhere.
+    /// Disconnects every client that has a request in flight, so that it retries on another broker.
     pub(super) fn dismiss_all(&mut self) {
         self.unproven.clear();
         for id in self.open.keys().copied().collect::<Vec<_>>() {
@@ -111,14 +115,17 @@ impl Gate {
     }
 
     fn dismiss(&mut self, id: RequestId) {
-        self.free.push_back(Output::Disconnect { id, reason: "another member may lead by now" });
+        self.free.push_back(Output::Disconnect {
+            id,
+            reason: "another broker may have taken over leadership",
+        });
     }
 
     pub(super) fn is_drained(&self) -> bool {
         self.free.is_empty()
     }
 
-    /// The next output. Each request ends once.
+    /// Returns the next released output, skipping outcomes of requests that have already completed.
     pub(super) fn poll(&mut self) -> Option<Output> {
         core::iter::from_fn(|| self.free.pop_front()).find(|output| match output {
             Output::Respond { id, .. } | Output::Silent { id } | Output::Disconnect { id, .. } => {
@@ -129,7 +136,7 @@ impl Gate {
     }
 }
 
-/// The turn that is not committed, and that an output may follow from.
+/// Returns the uncommitted turn that an output may depend on.
 fn rests_on_turn(broker: &Broker, output: &Output) -> Option<ConfirmId> {
     let newest = broker.ahead_of()?;
     let response = match output {
@@ -140,7 +147,7 @@ fn rests_on_turn(broker: &Broker, output: &Output) -> Option<ConfirmId> {
         _ => return None,
     };
     let is_of_coordinator = match response {
-        // A leader that only verifies need not wait for the transactions of others.
+        // A verification need not wait for turns of other transactional ids.
         Response::AddPartitionsToTxn(data) if !data.results_by_transaction.is_empty() => {
             let all = data.results_by_transaction.iter();
             return all.filter_map(|one| broker.ahead_for(one.transactional_id.as_str())).max();
@@ -152,7 +159,8 @@ fn rests_on_turn(broker: &Broker, output: &Output) -> Option<ConfirmId> {
         | Response::DescribeTransactions(_)
         | Response::ListTransactions(_)
         | Response::DescribeProducers(_) => true,
-        // What was written is committed, and so is all before it. A refusal has waited for nothing.
+        // A successful write is committed, as are all earlier turns. A rejection has not waited for
+        // a commit.
         Response::Produce(data) => {
             let mut parts = data.responses.iter().flat_map(|topic| &topic.partition_responses);
             parts.any(|part| {
@@ -169,8 +177,9 @@ fn rests_on_turn(broker: &Broker, output: &Output) -> Option<ConfirmId> {
     is_of_coordinator.then_some(newest)
 }
 
-/// Whether an answer may be another one elsewhere. Those about the cluster itself lead clients to
-/// whoever knows better.
+/// Returns whether an output is a response that would be stale if another broker had taken over.
+/// Discovery and authentication responses are exempt, because clients need them to find the new
+/// leader.
 const fn rests_on_memory(output: &Output) -> bool {
     let Output::Respond { response, .. } = output else { return false };
     !matches!(

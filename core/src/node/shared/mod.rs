@@ -1,7 +1,7 @@
-//! A node that keeps its logs in a bucket: the broker, and its part in the cluster, as one.
+//! Combines the broker with cluster membership, for a node that stores its logs in a bucket.
 //!
-//! What the broker asks of the cluster goes to its [`Membership`], and the news come back as if they
-//! were inputs. What it says to anybody else passes the [`gate`].
+//! The broker's cluster outputs go to its [`Membership`], and membership events are fed back to the
+//! broker like inputs. All other outputs of the broker pass through the [`gate`].
 
 mod gate;
 
@@ -14,17 +14,18 @@ use crate::cluster::{
 use crate::io::{FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
 use crate::time::Now;
 
-/// Added to the numbers of what its part in the cluster has under way; the broker's are never as high.
+/// Added to the ids of requests and jobs that membership issues, to distinguish them from the
+/// broker's, which never get this high.
 const OF_MEMBERSHIP: u64 = 1 << 63;
 
-/// Its part in the cluster.
+/// The cluster-specific state of a node.
 #[derive(Clone, Debug)]
 pub(super) struct Shared {
     pub(super) membership: Membership,
     gate: Gate,
-    /// Where the metadata end, while the broker works off a change of its own.
+    /// The metadata end offset, set while the broker processes a metadata change that it proposed.
     changed: Option<u64>,
-    /// It is to stop, once others lead.
+    /// Whether the node is waiting to hand over its partitions before it stops.
     stopping: bool,
 }
 
@@ -35,7 +36,8 @@ impl Shared {
         Self { membership, gate: Gate::default(), changed: None, stopping: false }
     }
 
-    /// Takes what is for the cluster; gives back what is for the broker.
+    /// Handles an input that is addressed to membership. Returns the input if the broker should
+    /// handle it.
     pub(super) fn takes(&mut self, broker: &mut Broker, now: Now, input: Input) -> Option<Input> {
         let membership = &mut self.membership;
         membership.look_at_clocks(now);
@@ -65,7 +67,7 @@ impl Shared {
                 self.gate.closed(conn);
                 return Some(input);
             }
-            // Others lead first.
+            // Hand over the partitions before stopping.
             Input::Stop if !self.stopping => {
                 self.stopping = true;
                 membership.leave();
@@ -78,7 +80,8 @@ impl Shared {
     pub(super) fn poll_output(&mut self, broker: &mut Broker, now: Now) -> Option<Output> {
         loop {
             match self.gate.poll() {
-                // It was given up while it waited, and may have been sent again since.
+                // The broker abandoned this request while it was held, and may have sent it again
+                // since.
                 Some(Output::Cluster(ClusterOutput::Request { id, .. })) if !broker.awaits(id) => {
                     continue;
                 }

@@ -1,7 +1,7 @@
-//! Files in memory, with the faults a test asks for.
+//! In-memory files with fault injection.
 //!
-//! What is performed is durable at once. An operation that is held back has not been performed,
-//! so that a crash loses it; one that fails changes nothing.
+//! A performed operation is durable immediately. A held operation has not been performed, so a
+//! crash loses it. A failed operation changes nothing.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::io::{FileError, FileOp, FileResult, FileRun, Lane, Ticket};
 use crate::memory;
 
-/// Which operations fail.
+/// The class of file operations that fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failing {
     /// Writes to the journal.
@@ -25,17 +25,18 @@ pub(crate) enum Failing {
     Reads,
 }
 
-/// What a test makes of the disk.
+/// An in-memory disk that can fail or hold operations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     stored: memory::Files,
-    /// What fails, with which error, and how often still (`None`: until it is mended).
+    /// The injected fault: the operations, the error, and the number of failures left (`None`:
+    /// until it is cleared).
     fault: Option<(Failing, FileError, Option<u32>)>,
-    /// How many more changes are performed before everything is held back.
+    /// Number of changes to perform before all operations are held.
     changes_left: Option<u32>,
-    /// Held back, not performed.
+    /// Operations that are held and have not been performed.
     held: VecDeque<(Ticket, FileOp)>,
-    /// Changes performed so far.
+    /// Number of changes performed so far.
     pub(crate) changes: u32,
 }
 
@@ -57,48 +58,48 @@ impl Failing {
 }
 
 impl Files {
-    /// From now on these operations fail, `times` or until [`Files::mend`].
+    /// Makes these operations fail, `times` times or until [`Files::mend`].
     pub(crate) fn fail(&mut self, what: Failing, error: FileError, times: Option<u32>) {
         self.fault = Some((what, error, times));
     }
 
-    /// Takes the last byte of a file, as damage does.
+    /// Corrupts a file by removing its last byte.
     pub(crate) fn cut(&mut self, path: &str) {
-        self.stored.0.get_mut(path).expect("the file is there").pop();
+        self.stored.0.get_mut(path).expect("the file exists").pop();
     }
 
-    /// Removes a folder with all that is in it.
+    /// Removes a directory and its contents.
     pub(crate) fn remove_folder(&mut self, folder: &str) {
         self.stored.0.retain(|path, _| !path.starts_with(&alloc::format!("{folder}/")));
     }
 
-    /// Removes all files whose names end so.
+    /// Removes all files whose path ends with `end`.
     pub(crate) fn remove_all(&mut self, end: &str) {
         self.stored.0.retain(|path, _| !path.ends_with(end));
     }
 
-    /// A file's length, 0 when there is none.
+    /// Returns the length of a file, or 0 if it does not exist.
     pub(crate) fn length(&self, path: &str) -> usize {
         self.stored.0.get(path).map_or(0, Vec::len)
     }
 
-    /// Whether there is a file in a folder.
+    /// Returns whether a directory contains any file.
     pub(crate) fn has_folder(&self, folder: &str) -> bool {
         let prefix = alloc::format!("{folder}/");
         self.stored.0.keys().any(|path| path.starts_with(&prefix))
     }
 
-    /// Nothing fails any more.
+    /// Clears the injected fault.
     pub(crate) fn mend(&mut self) {
         self.fault = None;
     }
 
-    /// Performs so many more changes, and then holds everything back.
+    /// Performs `changes` more changes and then holds all operations.
     pub(crate) fn hold_after(&mut self, changes: u32) {
         self.changes_left = Some(changes);
     }
 
-    /// Of the first write to the journal that is held back, so many bytes arrive.
+    /// Simulates a torn write: persists the first `bytes` bytes of the first held journal write.
     pub(crate) fn tear(&mut self, bytes: usize) {
         let held = self.held.iter().find(|(_, op)| Failing::Journal.hits(op));
         if let Some((_, FileOp::Write { path, position, data, sync, lane })) = held.cloned() {
@@ -109,7 +110,7 @@ impl Files {
         }
     }
 
-    /// The computer is switched off: what is held back is lost, and so are the faults.
+    /// Simulates power loss: drops the held operations and clears the injected fault.
     pub(super) fn switched_off(mut self) -> Self {
         self.held.clear();
         self.changes_left = None;
@@ -118,18 +119,18 @@ impl Files {
         self
     }
 
-    /// What was held back, to be submitted again; nothing is held from now on.
+    /// Stops holding operations and returns the held ones for resubmission.
     pub(super) fn release(&mut self) -> VecDeque<(Ticket, FileOp)> {
         self.changes_left = None;
         core::mem::take(&mut self.held)
     }
 
-    /// What an answer left in a file.
+    /// Reads a file region of a response.
     pub(super) fn read_run(&self, run: &FileRun) -> Option<Bytes> {
         self.stored.read(run)
     }
 
-    /// Performs an operation, or holds it back (`None`).
+    /// Performs an operation, or holds it and returns `None`.
     pub(super) fn submit(&mut self, ticket: Ticket, op: FileOp) -> Option<FileResult> {
         if self.changes_left == Some(0) || !self.held.is_empty() {
             self.held.push_back((ticket, op));
@@ -155,12 +156,13 @@ impl Files {
         Some(self.stored.perform(op))
     }
 
-    /// The files whose path holds this text.
+    /// Returns the paths that contain `part`.
     pub(crate) fn paths(&self, part: &str) -> Vec<String> {
         self.stored.0.keys().filter(|path| path.contains(part)).cloned().collect()
     }
 
-    /// Changes every file whose path holds this text; `None` removes it. How many there were.
+    /// Applies `change` to every file whose path contains `part`, removing the file if it returns
+    /// `None`. Returns the number of matching files.
     pub(crate) fn tamper(
         &mut self,
         part: &str,
@@ -176,7 +178,7 @@ impl Files {
         paths.len()
     }
 
-    /// Adds a file, or replaces it.
+    /// Adds or replaces a file.
     pub(crate) fn put(&mut self, path: &str, bytes: Vec<u8>) {
         self.stored.0.insert(path.into(), bytes);
     }

@@ -1,4 +1,4 @@
-//! A node on files in memory, driven until it is quiet: for tests of whole requests.
+//! A harness for request-level tests: runs a node on in-memory files until it is idle.
 
 mod disk;
 
@@ -17,10 +17,10 @@ use crate::io::{ConnId, Input, Output, RequestId};
 use crate::time::{Now, Timestamp};
 use crate::wire::{Request, Response, encode_response};
 
-/// How long a request may take before a test gives up on it.
+/// The maximum virtual time that a test waits for a response.
 const PATIENCE_MS: u64 = 40_000;
 
-/// A node, its files, its clock.
+/// A node with its files and clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Bench {
     pub(crate) node: Node,
@@ -31,23 +31,23 @@ pub(crate) struct Bench {
     versions: BTreeMap<RequestId, i16>,
     silent: BTreeSet<RequestId>,
     dismissed: BTreeSet<RequestId>,
-    /// Answers that left some of their bytes in files.
+    /// Number of responses that contained file regions.
     pub(crate) left_in_files: usize,
     pub(crate) faults: Vec<String>,
     pub(crate) ready: bool,
     pub(crate) stopped: bool,
-    /// What a member asked of the world outside.
+    /// Cluster outputs that the test has not handled yet.
     pub(crate) wanted: Vec<ClusterOutput>,
     next_request: u64,
 }
 
 impl Bench {
-    /// A node that serves, on empty files.
+    /// Starts a standalone node with no data.
     pub(crate) fn start() -> Self {
         Self::with(|_| {})
     }
 
-    /// The same with other settings than a test's usual ones.
+    /// Like [`Bench::start`], with changes to the default test config.
     pub(crate) fn with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
         let mut config = crate::memory::small();
         change(&mut config);
@@ -55,7 +55,7 @@ impl Bench {
         Self::start_on(config, Files::default(), now)
     }
 
-    /// A node on empty files, after something was done to them.
+    /// Like [`Bench::start`], but first applies `change` to the empty disk.
     pub(crate) fn on_files(change: impl FnOnce(&mut Files)) -> Self {
         let Self { config, now, .. } = Self::start();
         let mut files = Files::default();
@@ -63,7 +63,7 @@ impl Bench {
         Self::start_on(config, files, now)
     }
 
-    /// A member of a cluster that leads nothing yet.
+    /// Starts a clustered node that leads no partitions yet.
     pub(crate) fn member(node_id: i32, change: impl FnOnce(&mut BrokerConfig)) -> Self {
         let mut config = BrokerConfig {
             node_id,
@@ -79,7 +79,7 @@ impl Bench {
         Self::start_node(Node::member(config.clone()), config, Files::default(), now)
     }
 
-    /// One of several that keep their logs in a bucket.
+    /// Starts a clustered node that stores its logs in a bucket.
     pub(crate) fn in_bucket(
         node_id: i32,
         entropy: u128,
@@ -124,24 +124,25 @@ impl Bench {
         bench
     }
 
-    /// The same files under a new node, as after `kill -9`.
+    /// Starts a new node on the same files, as after `kill -9`.
     pub(crate) fn crash(self) -> Self {
         Self::start_on(self.config, self.files.switched_off(), self.now)
     }
 
-    /// As [`Bench::crash`], and again in the middle of the recovery, after so many changes of it.
+    /// Like [`Bench::crash`], but crashes again after recovery has made `changes` disk changes.
     pub(crate) fn crash_twice(self, changes: u32) -> Self {
         self.crash_and_hold(changes).crash()
     }
 
-    /// As [`Bench::crash`], but after so many changes the recovery has to wait for its files.
+    /// Like [`Bench::crash`], but file operations block after recovery has made `changes` disk
+    /// changes.
     pub(crate) fn crash_and_hold(self, changes: u32) -> Self {
         let mut files = self.files.switched_off();
         files.hold_after(changes);
         Self::start_on(self.config, files, self.now)
     }
 
-    /// A clean stop, something done to the files, a start.
+    /// Stops the node cleanly, applies `change` to the files and starts a new node.
     pub(crate) fn restart_after(mut self, change: impl FnOnce(&mut Files)) -> Self {
         self.input(Input::Stop);
         assert!(self.stopped, "{:?}", self.faults);
@@ -149,17 +150,17 @@ impl Bench {
         self.crash()
     }
 
-    /// A clean stop and a start.
+    /// Stops the node cleanly and starts a new one.
     pub(crate) fn restart(self) -> Self {
         self.restart_after(|_| {})
     }
 
-    /// Other settings from the next start on.
+    /// Changes the config that is used from the next start.
     pub(crate) fn configure(&mut self, change: impl FnOnce(&mut BrokerConfig)) {
         change(&mut self.config);
     }
 
-    /// Gives an input and works off what follows from it, files included.
+    /// Handles an input and everything it causes, including file operations.
     pub(crate) fn input(&mut self, input: Input) {
         self.work_off(VecDeque::from([input]));
     }
@@ -168,7 +169,7 @@ impl Bench {
         let mut steps = 0;
         while let Some(input) = inputs.pop_front() {
             steps += 1;
-            assert!(steps < 100_000, "the node never comes to rest");
+            assert!(steps < 100_000, "the node never becomes idle");
             self.node.handle(self.now, input);
             while let Some(output) = self.node.poll_output(self.now) {
                 match output {
@@ -183,11 +184,14 @@ impl Bench {
                     Output::Respond { id, mut response } => {
                         self.left_in_files += usize::from(!response.files().is_empty());
                         let whole = response.read_files(|run| self.files.read_run(run));
-                        assert_eq!(whole, Ok(()), "what an answer leaves in a file is there");
-                        let version = self.versions.remove(&id).expect("it was asked");
+                        assert_eq!(whole, Ok(()), "failed to read a file region of the response");
+                        let version = self.versions.remove(&id).expect("the request is in flight");
                         let encoded = encode_response(version, 0, &response, &mut BytesMut::new());
-                        assert!(encoded.is_ok(), "version {version} cannot say {response:?}");
-                        assert!(self.answers.insert(id, response).is_none(), "one answer");
+                        assert!(
+                            encoded.is_ok(),
+                            "failed to encode at version {version}: {response:?}"
+                        );
+                        assert!(self.answers.insert(id, response).is_none(), "duplicate response");
                     }
                     Output::Ready => self.ready = true,
                     Output::Stopped => self.stopped = true,
@@ -204,28 +208,29 @@ impl Bench {
         }
     }
 
-    /// Performs what was held back.
+    /// Performs the file operations that were held.
     pub(crate) fn release(&mut self) {
         let mut inputs = VecDeque::new();
         for (ticket, op) in self.files.release() {
-            let result = self.files.submit(ticket, op).expect("nothing is held any more");
+            let result =
+                self.files.submit(ticket, op).expect("no operation is held after the release");
             inputs.push_back(Input::FileDone { ticket, result });
         }
         self.work_off(inputs);
     }
 
-    /// The wall clock, in ms.
+    /// Returns the wall-clock time in milliseconds.
     pub(crate) const fn wall_ms(&self) -> i64 {
         self.now.wall_ms
     }
 
-    /// Bytes of the segments of a topic's first partition.
+    /// Returns the size in bytes of the segments of a topic's first partition.
     pub(crate) fn log_bytes(&self, topic: &str) -> u64 {
         let topic_id = self.node.broker.meta.topic(topic).expect("the topic exists").id;
         self.node.broker.store.log_bytes(crate::types::PartitionId { topic_id, partition: 0 })
     }
 
-    /// Lets time pass, with the ticks that are due in it.
+    /// Advances the clock and delivers the ticks that become due.
     pub(crate) fn pass_ms(&mut self, ms: u64) {
         let end = self.now.at.after_ms(ms);
         while let Some(at) = self.node.next_timeout().filter(|at| *at <= end) {
@@ -239,25 +244,25 @@ impl Bench {
         self.input(Input::Tick);
     }
 
-    /// Both clocks go on by as much.
+    /// Advances the monotonic and wall clocks by the same amount.
     fn advance_to(&mut self, at: Timestamp) {
         self.now.wall_ms += i64::try_from(at.as_ms() - self.now.at.as_ms()).unwrap();
         self.now.at = at;
     }
 
-    /// Sends a request over one connection; its answer is there when it is.
+    /// Sends a request on connection 1 without waiting for the response.
     pub(crate) fn send(&mut self, version: i16, request: Request) -> RequestId {
         self.send_over(1, version, request)
     }
 
-    /// The same over a connection of choice.
+    /// Like [`Bench::send`], on the given connection.
     pub(crate) fn send_over(&mut self, conn: u64, version: i16, request: Request) -> RequestId {
         let (id, input) = self.numbered(conn, version, request);
         self.input(input);
         id
     }
 
-    /// Several requests that arrive before the first file operation of any of them is done.
+    /// Sends several requests before any of their file operations completes.
     pub(crate) fn send_at_once(&mut self, requests: Vec<(i16, Request)>) -> Vec<RequestId> {
         let (ids, inputs): (Vec<_>, VecDeque<_>) = requests
             .into_iter()
@@ -275,22 +280,22 @@ impl Bench {
         (id, Input::Request { id, conn: ConnId(conn), version, client_id, request })
     }
 
-    /// The answer, if it is there.
+    /// Takes the response, if it has arrived.
     pub(crate) fn take(&mut self, id: RequestId) -> Option<Response> {
         self.answers.remove(&id)
     }
 
-    /// Whether the request ended without an answer, as its protocol wants.
+    /// Returns whether the request completed without a response, as with `acks=0`.
     pub(crate) fn was_silent(&self, id: RequestId) -> bool {
         self.silent.contains(&id)
     }
 
-    /// Whether it ended with its connection.
+    /// Returns whether the node closed the connection instead of responding.
     pub(crate) fn was_dismissed(&self, id: RequestId) -> bool {
         self.dismissed.contains(&id)
     }
 
-    /// The answer, which may take its time.
+    /// Advances the clock until the response arrives, and returns it.
     pub(crate) fn await_answer(&mut self, id: RequestId) -> Response {
         let end = self.now.at.after_ms(PATIENCE_MS);
         loop {
@@ -298,11 +303,11 @@ impl Bench {
                 return answer;
             }
             let next = self.node.next_timeout().filter(|at| *at <= end);
-            self.tick_at(next.expect("an answer in bounded time"));
+            self.tick_at(next.expect("timed out waiting for the response"));
         }
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) fn ask(&mut self, version: i16, request: Request) -> Response {
         let id = self.send(version, request);
         self.await_answer(id)

@@ -1,4 +1,4 @@
-//! The aborted list of a Fetch covers what is in the answer.
+//! Tests that the aborted transaction list of a Fetch response covers the returned records.
 
 use alloc::vec::Vec;
 
@@ -7,7 +7,7 @@ use super::verbs::{ABORT, CLASSIC, COMMIT, TV2, Who, batch, produce, produced};
 use crate::node::testing::Bench;
 use crate::wire::Request;
 
-/// How the list may have been forgotten and must be found again.
+/// The ways in which the node may lose its in-memory list and have to rebuild it.
 #[derive(Clone, Copy, Debug)]
 enum Memory {
     Kept,
@@ -40,8 +40,9 @@ fn forget(mut bench: Bench, memory: Memory) -> Bench {
     }
 }
 
-/// Every aborted transaction whose marker is at or after the fetch offset and that begins before
-/// the answer ends must be listed; the list ascends by first offset.
+/// Asserts that a fetch from `from` lists every transaction in `needed`, ordered by first offset.
+/// An aborted transaction must be listed if its marker is at or after the fetch offset and it
+/// starts before the end of the response.
 fn listed(bench: &mut Bench, from: i64, needed: &[(i64, i64)]) {
     let seen = bench.fetch(COMMITTED, "t-0", from);
     let list = seen.aborted.unwrap();
@@ -52,7 +53,7 @@ fn listed(bench: &mut Bench, from: i64, needed: &[(i64, i64)]) {
 }
 
 #[test]
-fn the_list_covers_everything_in_the_answer() {
+fn aborted_list_covers_all_returned_records() {
     for memory in MEMORIES {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -78,7 +79,7 @@ fn the_list_covers_everything_in_the_answer() {
 }
 
 #[test]
-fn the_list_covers_answers_over_small_segments() {
+fn aborted_list_covers_fetches_across_small_segments() {
     for memory in MEMORIES {
         let mut bench = Bench::open_with(|config| {
             config.log_segment_bytes = 1 << 20;
@@ -118,12 +119,12 @@ fn the_list_covers_answers_over_small_segments() {
                 .collect();
             listed(&mut bench, from, &needed);
         }
-        assert!(bench.left_in_files > 0, "{memory:?}: some of it nobody read");
+        assert!(bench.left_in_files > 0, "{memory:?}: expected at least one zero-copy response");
     }
 }
 
 #[test]
-fn reads_that_begin_in_the_middle_get_the_transactions_they_are_in() {
+fn fetch_from_inside_an_aborted_transaction_lists_it() {
     for memory in MEMORIES {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -151,7 +152,7 @@ fn reads_that_begin_in_the_middle_get_the_transactions_they_are_in() {
 }
 
 #[test]
-fn the_list_ascends_by_first_offset_whatever_order_they_ended_in() {
+fn aborted_list_is_ordered_by_first_offset() {
     for memory in MEMORIES {
         for ends in [[0, 1, 2], [2, 1, 0], [1, 2, 0], [2, 0, 1]] {
             let mut bench = Bench::open();
@@ -173,7 +174,7 @@ fn the_list_ascends_by_first_offset_whatever_order_they_ended_in() {
 }
 
 #[test]
-fn read_uncommitted_sees_aborted_records_and_gets_no_list() {
+fn read_uncommitted_returns_aborted_records_and_no_aborted_list() {
     for version in [4, 7, 11, 12] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -186,12 +187,12 @@ fn read_uncommitted_sees_aborted_records_and_gets_no_list() {
         let seen = bench.fetch_all(version, COMMITTED, &[("t-0", 0)]).remove(0);
         assert_eq!((seen.visible.len(), seen.aborted), (0, Some([(p.0, 0)].into())));
         let seen = bench.fetch_all(version, COMMITTED, &[("t-0", 2)]).remove(0);
-        assert_eq!(seen.aborted, Some([].into()), "an empty list, not null");
+        assert_eq!(seen.aborted, Some([].into()), "expected an empty list, not null");
     }
 }
 
 #[test]
-fn fetches_by_topic_id_are_the_same() {
+fn fetch_by_topic_id_returns_the_aborted_list() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -205,12 +206,12 @@ fn fetches_by_topic_id_are_the_same() {
         assert_eq!(seen[0].aborted, Some([(p.0, 0)].into()));
         request.topics[0].topic_id = crate::types::TopicId(77).to_kafka();
         let seen = fetched(bench.ask(version, Request::Fetch(request)));
-        assert_eq!(seen[0].code, 100, "an unknown id");
+        assert_eq!(seen[0].code, 100, "expected UNKNOWN_TOPIC_ID");
     }
 }
 
 #[test]
-fn a_list_survives_records_being_deleted_into_its_transaction() {
+fn aborted_list_survives_delete_records_inside_the_transaction() {
     for memory in MEMORIES {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -230,7 +231,7 @@ fn a_list_survives_records_being_deleted_into_its_transaction() {
 }
 
 #[test]
-fn records_may_be_deleted_into_a_transaction_that_is_open() {
+fn delete_records_inside_an_open_transaction_is_allowed() {
     for crash in [false, true] {
         for decision in [COMMIT, ABORT] {
             let mut bench = Bench::open();
@@ -243,7 +244,7 @@ fn records_may_be_deleted_into_a_transaction_that_is_open() {
             if crash {
                 bench = bench.crash();
             }
-            assert_eq!(bench.write_in(12, "a", "t-0", p, 4, 1), Ok(4), "it goes on");
+            assert_eq!(bench.write_in(12, "a", "t-0", p, 4, 1), Ok(4), "the transaction continues");
             assert_eq!(bench.fetch(COMMITTED, "t-0", 2).records, [0_i64; 0]);
             bench.end_until(5, "a", p, decision).unwrap();
             let wanted: &[i64] = if decision == COMMIT { &[2, 3, 4] } else { &[] };
@@ -254,7 +255,7 @@ fn records_may_be_deleted_into_a_transaction_that_is_open() {
 }
 
 #[test]
-fn an_aborted_batch_before_a_committed_one_of_the_same_producer_stays_hidden() {
+fn aborted_batches_stay_hidden_between_commits_of_one_producer() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();

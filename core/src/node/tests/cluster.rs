@@ -1,4 +1,5 @@
-//! Members of a cluster: two nodes, and a store that takes changes of the newest leader only.
+//! Tests two clustered nodes against a mock shared store that accepts changes only from the current
+//! leader.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -25,20 +26,20 @@ use crate::types::{
 };
 use crate::wire::{Request, Response};
 
-/// Two members, the committed logs, and who leads: `__transaction_state` member 1, the others
-/// member 2.
+/// Two brokers, the committed logs and the leader assignment. Broker 1 initially leads
+/// `__transaction_state`, and broker 2 the other partitions.
 struct Pair {
     members: Vec<Bench>,
     topics: Vec<PlacedTopic>,
     logs: BTreeMap<PartitionId, Vec<StoredBatch>>,
-    /// Members that know only WriteTxnMarkers v1.
+    /// Brokers that support only WriteTxnMarkers v1.
     of_old: Vec<i32>,
     under_way: Vec<(usize, PeerRequestId, usize, RequestId)>,
-    /// Version and name of every request between members.
+    /// Destination, version and name of every inter-broker request.
     sent: Vec<(i32, i16, &'static str)>,
-    /// What members gave up.
+    /// Partitions whose leader resigned.
     given_up: Vec<PartitionId>,
-    /// Whether markers between members are lost.
+    /// Whether inter-broker WriteTxnMarkers requests are dropped.
     loses_markers: bool,
 }
 
@@ -110,7 +111,7 @@ impl Pair {
         self.news(usize::try_from(node).unwrap() - 1, ClusterInput::Lead(lead));
     }
 
-    /// A partition moves; only its new leader hears of it.
+    /// Moves a partition and notifies only the new leader.
     fn move_to(&mut self, id: PartitionId, node: i32) {
         let leader = self.leader(id);
         *leader = Leader { node, epoch: leader.epoch + 1 };
@@ -125,14 +126,14 @@ impl Pair {
             } else if let Change::Append(batch) = what {
                 let log = self.logs.entry(partition).or_default();
                 let end = log.last().map_or(0, |last| last.last_offset() + 1);
-                assert_eq!(batch.base_offset(), end, "no hole, and nothing twice");
+                assert_eq!(batch.base_offset(), end, "the log must have no gaps or duplicates");
                 log.push(batch);
             }
         }
         fenced
     }
 
-    /// Does what the members ask for until they ask no more.
+    /// Handles the brokers' cluster outputs until none is left.
     fn settle(&mut self) {
         loop {
             let mut moved = false;
@@ -182,13 +183,13 @@ impl Pair {
                     return self.under_way.push((at, id, to, request));
                 }
             }
-            ClusterOutput::Bucket { .. } => unreachable!("these members have no bucket"),
+            ClusterOutput::Bucket { .. } => unreachable!("these brokers do not use a bucket"),
             ClusterOutput::Resigned { partition, .. } => return self.given_up.push(partition),
         };
         self.members[at].input(Input::Cluster(Box::new(input)));
     }
 
-    /// Asks a member, and lets time pass until it has answered.
+    /// Sends a request to a broker and advances the clock until it responds.
     fn ask(&mut self, node: usize, version: i16, request: Request) -> Response {
         let id = self.members[node - 1].send(version, request);
         for _ in 0..200 {
@@ -198,7 +199,7 @@ impl Pair {
             }
             self.members.iter_mut().for_each(|member| member.pass_ms(20));
         }
-        panic!("no answer");
+        panic!("timed out waiting for the response");
     }
 
     fn init(&mut self, node: usize) -> Who {
@@ -209,13 +210,13 @@ impl Pair {
         let Response::InitProducerId(data) =
             self.ask(node, 4, init(Some(txn), LONG_MS, Who::NOBODY))
         else {
-            panic!("another answer");
+            panic!("unexpected response type");
         };
         assert_eq!(data.error_code, 0);
         Who(data.producer_id, data.producer_epoch)
     }
 
-    /// The error code and offset of a Produce of one record.
+    /// Produces one record and returns the error code and offset.
     fn write(&mut self, node: usize, who: Who, sequence: i32) -> (i16, i64) {
         self.write_as(node, "a", who, sequence)
     }
@@ -223,7 +224,7 @@ impl Pair {
     fn write_as(&mut self, node: usize, txn: &str, who: Who, sequence: i32) -> (i16, i64) {
         let request = produce(12, Some(txn), "t-0", batch(who, sequence, 1, true));
         let Response::Produce(data) = self.ask(node, 12, request) else {
-            panic!("another answer");
+            panic!("unexpected response type");
         };
         let part = &data.responses[0].partition_responses[0];
         (part.error_code, part.base_offset)
@@ -231,7 +232,7 @@ impl Pair {
 
     fn end(&mut self, node: usize, who: Who) -> i16 {
         let Response::EndTxn(data) = self.ask(node, 5, end("a", who, COMMIT)) else {
-            panic!("another answer");
+            panic!("unexpected response type");
         };
         data.error_code
     }
@@ -246,7 +247,7 @@ const NOT_COORDINATOR: i16 = 16;
 const STORAGE: i16 = 56;
 
 #[test]
-fn a_transaction_commits_in_a_partition_of_another_member() {
+fn transaction_commits_in_a_partition_led_by_another_broker() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     assert_eq!(pair.write(2, who, 0), (0, 0));
@@ -258,7 +259,7 @@ fn a_transaction_commits_in_a_partition_of_another_member() {
 }
 
 #[test]
-fn batches_of_a_connection_are_taken_in_order_whichever_verification_is_answered_first() {
+fn batches_stay_in_order_regardless_of_verification_order() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     let sent = [0, 1, 2].map(|sequence| {
@@ -271,11 +272,11 @@ fn batches_of_a_connection_are_taken_in_order_whichever_verification_is_answered
     }
     let offsets = sent.map(|id| super::verbs::produced(pair.members[1].take(id).unwrap()));
     assert_eq!(offsets, [Ok(0), Ok(1), Ok(2)]);
-    assert_eq!(pair.sent, [(1, 5, "partitions")], "the first one has asked for all");
+    assert_eq!(pair.sent, [(1, 5, "partitions")], "one verification covers all three batches");
 }
 
 #[test]
-fn a_member_that_does_not_know_markers_of_version_2_gets_version_1() {
+fn write_txn_markers_falls_back_to_v1_for_an_older_broker() {
     let mut pair = Pair::start();
     pair.of_old.push(2);
     let who = pair.init(1);
@@ -287,35 +288,39 @@ fn a_member_that_does_not_know_markers_of_version_2_gets_version_1() {
     }
     let markers: Vec<i16> =
         pair.sent.iter().filter(|(.., name)| *name == "markers").map(|sent| sent.1).collect();
-    assert_eq!(markers, [2, 1, 1], "and keeps getting it");
+    assert_eq!(markers, [2, 1, 1], "later requests use v1 directly");
 }
 
 #[test]
-fn a_leader_that_was_replaced_cannot_acknowledge() {
+fn replaced_leader_cannot_acknowledge_a_write() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     assert_eq!(pair.write(2, who, 0), (0, 0));
     pair.move_to(RECORDS, 1);
-    assert_eq!(pair.write(2, who, 1).0, NOT_LEADER, "the store has refused it");
+    assert_eq!(pair.write(2, who, 1).0, NOT_LEADER, "the store fences the old leader");
     assert_eq!(pair.log(RECORDS).len(), 1);
-    assert_eq!(pair.write(1, who, 1), (0, 1), "the new leader goes on where the old one was");
-    assert_eq!(pair.write(1, who, 0), (0, 0), "and knows what the old one took");
+    assert_eq!(
+        pair.write(1, who, 1),
+        (0, 1),
+        "the new leader continues at the old leader's log end"
+    );
+    assert_eq!(pair.write(1, who, 0), (0, 0), "the new leader deduplicates the old leader's batch");
 }
 
 #[test]
-fn a_coordinator_that_was_replaced_cannot_decide() {
+fn replaced_coordinator_cannot_commit_a_transaction() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     assert_eq!(pair.write(2, who, 0), (0, 0));
     pair.move_to(TRANSACTIONS, 2);
     assert_eq!(pair.end(1, who), NOT_COORDINATOR);
     assert_eq!(pair.log(RECORDS).len(), 1, "no marker");
-    assert_eq!(pair.end(2, who), 0, "the new one has the transaction and decides");
+    assert_eq!(pair.end(2, who), 0, "the new coordinator has the transaction and commits it");
     pair.settle();
     assert_eq!(pair.log(RECORDS).len(), 2);
 }
 
-/// What a coordinator answers from its memory alone: version, request, and how to read the code.
+/// Returns requests, with their versions, that a coordinator can serve from memory without a write.
 fn known_answers(who: Who) -> [(i16, Request); 3] {
     let open = Request::AddPartitionsToTxn(AddPartitionsToTxnRequestData {
         transactions: vec![batched("open", who, true, &["t-0"])],
@@ -333,7 +338,7 @@ fn code_of(response: &Response) -> i16 {
 }
 
 #[test]
-fn a_coordinator_promises_nothing_from_memory_once_it_was_replaced() {
+fn replaced_coordinator_does_not_respond_from_stale_state() {
     for (replaced, code) in [(false, 0), (true, NOT_COORDINATOR)] {
         for at in 0..3 {
             let mut pair = Pair::start();
@@ -349,13 +354,13 @@ fn a_coordinator_promises_nothing_from_memory_once_it_was_replaced() {
             let who = if at == 2 { ended } else { open };
             let (version, request) = known_answers(who)[at].clone();
             let answer = pair.ask(1, version, request);
-            assert_eq!(code_of(&answer), code, "replaced: {replaced}, question {at}");
+            assert_eq!(code_of(&answer), code, "replaced: {replaced}, request {at}");
         }
     }
 }
 
 #[test]
-fn offsets_are_not_taken_for_a_transaction_that_only_a_coordinator_of_old_knows() {
+fn txn_offset_commit_verified_by_a_stale_coordinator_is_rejected() {
     let mut pair = Pair::start();
     pair.move_to(OFFSETS, 1);
     pair.tell(1);
@@ -365,14 +370,15 @@ fn offsets_are_not_taken_for_a_transaction_that_only_a_coordinator_of_old_knows(
     assert_eq!(code_of(&pair.ask(2, 4, end("a", who, COMMIT))), 0);
     pair.settle();
     assert_eq!(pair.log(OFFSETS).len(), 1, "the marker");
-    // Of the producer's next transaction, under the same epoch; its coordinator has the one before.
+    // This commit belongs to the producer's next transaction, with the same epoch. The stale
+    // coordinator still sees the previous transaction as open.
     let staged = pair.ask(1, 3, txn_offset("a", who, "g", "t-0", 7, ""));
     assert_eq!(txn_offsets(staged), NOT_COORDINATOR);
     assert_eq!(pair.log(OFFSETS).len(), 1);
 }
 
 #[test]
-fn a_marker_of_a_coordinator_that_was_replaced_is_fenced_by_its_epoch() {
+fn marker_from_a_replaced_coordinator_is_fenced_by_coordinator_epoch() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     assert_eq!(pair.write(2, who, 0), (0, 0));
@@ -387,7 +393,7 @@ fn a_marker_of_a_coordinator_that_was_replaced_is_fenced_by_its_epoch() {
 }
 
 #[test]
-fn news_that_are_older_than_what_is_known_change_nothing() {
+fn stale_placement_update_is_ignored() {
     let mut pair = Pair::start();
     let old = pair.topics.clone();
     pair.move_to(RECORDS, 1);
@@ -400,8 +406,9 @@ fn news_that_are_older_than_what_is_known_change_nothing() {
 
 const LONG_IDS: [&str; 3] = ["a", "b", "c"];
 
-/// Members whose journal writes one turn of a long transactional id while a second one waits and
-/// has no room for a third, three open transactions of such ids, and what ends them.
+/// Returns brokers with three open transactions, and the EndTxn request for each. The transactional
+/// ids are so long that the journal has space for one turn being written and one waiting, but not
+/// for a third.
 fn long_transactions() -> (Pair, Vec<(i16, Request)>) {
     let mut pair = Pair::with(|config| config.verdict_journal_bytes = 16_384);
     let mut ends = Vec::new();
@@ -415,9 +422,9 @@ fn long_transactions() -> (Pair, Vec<(i16, Request)>) {
 }
 
 #[test]
-fn a_change_for_which_the_journal_has_no_room_is_taken_back_and_the_lead_kept() {
+fn full_journal_rolls_back_the_change_and_keeps_leadership() {
     let (mut pair, ends) = long_transactions();
-    // All decisions are made before any is on disk.
+    // The coordinator handles all three requests before any is persisted.
     let ids = pair.members[0].send_at_once(ends.clone());
     pair.settle();
     let codes: Vec<i16> = ids
@@ -427,23 +434,28 @@ fn a_change_for_which_the_journal_has_no_room_is_taken_back_and_the_lead_kept() 
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(codes, [0, 0, NOT_COORDINATOR], "the third may be tried again");
+    assert_eq!(codes, [0, 0, NOT_COORDINATOR], "the third request fails with a retriable error");
     assert_eq!(pair.given_up, []);
     let (version, again) = ends[2].clone();
-    let Response::EndTxn(data) = pair.ask(1, version, again) else { panic!("another answer") };
-    assert_eq!(data.error_code, 0, "by the same coordinator");
+    let Response::EndTxn(data) = pair.ask(1, version, again) else {
+        panic!("unexpected response type")
+    };
+    assert_eq!(data.error_code, 0, "the retry succeeds on the same coordinator");
 }
 
-/// Otherwise the next leader would meet the same, and the coordinator would move for ever.
+/// Otherwise the next leader would hit the same limit, and the coordinator would move forever.
 #[test]
-fn transactions_that_complete_at_once_all_complete_although_the_journal_holds_two_of_them() {
+fn simultaneous_completions_succeed_when_they_exceed_the_journal() {
     let (mut pair, ends) = long_transactions();
     pair.loses_markers = true;
     for (version, end) in ends {
-        let Response::EndTxn(data) = pair.ask(1, version, end) else { panic!("another answer") };
+        let Response::EndTxn(data) = pair.ask(1, version, end) else {
+            panic!("unexpected response type")
+        };
         assert_eq!(data.error_code, 0);
     }
-    // It begins anew: all markers are sent in one request, and all are written when it is answered.
+    // The coordinator reloads and sends all markers in one request. Its response triggers all
+    // completion writes at once.
     pair.loses_markers = false;
     pair.move_to(TRANSACTIONS, 1);
     for name in LONG_IDS {
@@ -451,21 +463,21 @@ fn transactions_that_complete_at_once_all_complete_although_the_journal_holds_tw
         let begins = (0..50).any(|_| {
             pair.members[0].pass_ms(20);
             let Response::InitProducerId(data) = pair.ask(1, 4, again.clone()) else {
-                panic!("another answer");
+                panic!("unexpected response type");
             };
             data.error_code == 0
         });
-        assert!(begins, "the transaction before is complete");
+        assert!(begins, "the previous transaction must complete");
     }
     assert_eq!(pair.given_up, []);
 }
 
 #[test]
-fn a_change_larger_than_the_journal_costs_nobody_the_lead() {
+fn change_larger_than_the_journal_does_not_cause_resignation() {
     let mut pair = Pair::with(|config| config.verdict_journal_bytes = 16_384);
     let large = batch(Who::NOBODY, -1, 2_000, false);
     let Response::Produce(data) = pair.ask(2, 12, produce(12, None, "t-0", large)) else {
-        panic!("another answer");
+        panic!("unexpected response type");
     };
     assert_ne!(data.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(pair.given_up, []);
@@ -474,7 +486,7 @@ fn a_change_larger_than_the_journal_costs_nobody_the_lead() {
 }
 
 #[test]
-fn who_can_write_no_more_gives_up_the_lead() {
+fn leader_resigns_after_a_fatal_write_error() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     assert_eq!(pair.write(2, who, 0), (0, 0));
@@ -486,7 +498,7 @@ fn who_can_write_no_more_gives_up_the_lead() {
 }
 
 #[test]
-fn what_a_deletion_has_taken_from_the_files_is_refused_before_it_is_confirmed() {
+fn delete_records_advances_log_start_before_confirmation() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     assert_eq!(pair.write(2, who, 0), (0, 0));
@@ -497,13 +509,13 @@ fn what_a_deletion_has_taken_from_the_files_is_refused_before_it_is_confirmed() 
     assert_eq!(
         member.node.broker.partitions[&RECORDS].log_start(),
         1,
-        "nobody has answered a Confirm"
+        "the log start advances while the Confirm is still pending"
     );
 }
 
-/// Until then the next leader may begin where the log began before.
+/// Until the deletion is confirmed, the next leader may start from the old log start offset.
 #[test]
-fn a_deletion_moves_the_last_stable_offset_once_it_is_confirmed() {
+fn delete_records_advances_last_stable_offset_after_confirmation() {
     let mut pair = Pair::start();
     let who = pair.init(1);
     assert_eq!(pair.write(2, who, 0), (0, 0));

@@ -1,4 +1,4 @@
-//! A coordinator that dies, or cannot write, in the middle.
+//! Tests a transaction coordinator that crashes, or cannot write, in the middle of a transaction.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,7 @@ use crate::io::FileError;
 use crate::node::testing::{Bench, Failing};
 use crate::types::Decision;
 
-/// A transaction on two topics and a group, about to be ended.
+/// Opens a transaction that spans two topics and a group's offsets.
 fn about_to_end(flavour: Flavour) -> (Bench, Who) {
     let mut bench = Bench::open_with(|config| {
         config.transaction_abort_timed_out_transaction_cleanup_interval_ms = 200;
@@ -24,7 +24,8 @@ fn about_to_end(flavour: Flavour) -> (Bench, Who) {
     (bench, p)
 }
 
-/// All partitions and the group say the same, and nothing is left open.
+/// Asserts that all partitions and the group agree on the outcome and that nothing is left open.
+/// Returns the outcome.
 fn outcome(bench: &mut Bench, what: &dyn core::fmt::Debug) -> Decision {
     let offset = bench.group_offset("g", "in-0", true);
     let decision = if offset == Ok(10) { COMMIT } else { ABORT };
@@ -40,7 +41,7 @@ fn outcome(bench: &mut Bench, what: &dyn core::fmt::Debug) -> Decision {
     decision
 }
 
-/// Crashes after so many changes of the disk behind an EndTxn; how many there were at most.
+/// Returns the number of disk changes that an EndTxn causes. Each one is a crash point.
 fn crash_points(flavour: Flavour, decision: Decision) -> u32 {
     let (mut bench, p) = about_to_end(flavour);
     let before = bench.files.changes;
@@ -49,11 +50,11 @@ fn crash_points(flavour: Flavour, decision: Decision) -> u32 {
 }
 
 #[test]
-fn a_crash_at_any_point_of_an_end_leaves_one_outcome_everywhere() {
+fn crash_at_any_point_of_end_txn_is_atomic() {
     for flavour in [OLD, CLASSIC, TV2] {
         for decision in [COMMIT, ABORT] {
             let points = crash_points(flavour, decision);
-            assert!(points >= 2, "the decision and the markers are written one after the other");
+            assert!(points >= 2, "the decision and the markers are separate writes");
             let mut outcomes = Vec::new();
             for point in 0..=points {
                 let what = (flavour, decision, point);
@@ -84,13 +85,16 @@ fn a_crash_at_any_point_of_an_end_leaves_one_outcome_everywhere() {
                 bench.end(flavour.end, "a", next, COMMIT).unwrap();
             }
             assert!(outcomes.contains(&None) && outcomes.contains(&Some(decision)));
-            assert!(outcomes.is_sorted_by_key(Option::is_some), "a decision stays: {outcomes:?}");
+            assert!(
+                outcomes.is_sorted_by_key(Option::is_some),
+                "a persisted decision must survive later crash points: {outcomes:?}"
+            );
         }
     }
 }
 
 #[test]
-fn crashes_during_the_recovery_change_nothing() {
+fn crash_during_recovery_does_not_change_the_outcome() {
     for flavour in [CLASSIC, TV2] {
         for decision in [COMMIT, ABORT] {
             let points = crash_points(flavour, decision);
@@ -115,7 +119,7 @@ fn crashes_during_the_recovery_change_nothing() {
 }
 
 #[test]
-fn nobody_is_told_a_lie_while_a_recovered_decision_is_carried_out() {
+fn responses_are_consistent_while_a_recovered_commit_completes() {
     for flavour in [CLASSIC, TV2] {
         let (mut bench, p) = about_to_end(flavour);
         bench.files.hold_after(1);
@@ -135,7 +139,7 @@ fn nobody_is_told_a_lie_while_a_recovered_decision_is_carried_out() {
 }
 
 #[test]
-fn a_decision_is_carried_out_while_logs_open_one_by_one() {
+fn recovered_commit_completes_while_logs_open_incrementally() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = Bench::open_with(|config| config.verdict_recovery_logs_per_turn = 1);
         bench.topic("many", 30);
@@ -158,7 +162,7 @@ fn a_decision_is_carried_out_while_logs_open_one_by_one() {
 }
 
 #[test]
-fn a_failed_write_of_any_request_leaves_no_pending_state() {
+fn failed_write_leaves_no_pending_state_for_any_request() {
     let codes = [14, 15, 16, 51];
     for times in [1, 2] {
         let mut bench = Bench::open();
@@ -192,7 +196,7 @@ fn a_failed_write_of_any_request_leaves_no_pending_state() {
         fail(&mut bench);
         assert!(codes.contains(&bench.txn_offset(4, "a", p, "g", "in-0", 5)));
         bench.files.mend();
-        assert_eq!(bench.group_offset("g", "in-0", true), Ok(-1), "nothing was staged");
+        assert_eq!(bench.group_offset("g", "in-0", true), Ok(-1), "no offset is pending");
         assert_eq!(bench.txn_offset(4, "a", p, "g", "in-0", 6), 0);
 
         fail(&mut bench);
@@ -200,7 +204,7 @@ fn a_failed_write_of_any_request_leaves_no_pending_state() {
         bench.files.mend();
         assert!(
             bench.end_until(4, "a", p, COMMIT).is_ok(),
-            "either decision, until one is written"
+            "either decision is allowed until one is persisted"
         );
         assert_eq!(bench.end(4, "a", p, ABORT), Err(48));
         assert_eq!(bench.visible("t-0"), [0]);
@@ -209,7 +213,7 @@ fn a_failed_write_of_any_request_leaves_no_pending_state() {
 }
 
 #[test]
-fn tv2_requests_meet_a_failing_log_and_go_on_afterwards() {
+fn tv2_requests_succeed_after_the_log_failure_clears() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     bench.topic("in", 1);
@@ -233,11 +237,11 @@ fn tv2_requests_meet_a_failing_log_and_go_on_afterwards() {
 }
 
 #[test]
-fn markers_that_cannot_be_written_are_tried_until_they_can() {
+fn failed_marker_writes_are_retried() {
     for flavour in [CLASSIC, TV2] {
         for crash in [false, true] {
             let (mut bench, p) = about_to_end(flavour);
-            // The decision is written; then the disk is full.
+            // The disk fills up after the decision is written.
             bench.files.hold_after(1);
             let id = bench.send(flavour.end, end("a", p, COMMIT));
             bench.files.fail(Failing::Journal, FileError::NoSpace, None);
@@ -259,27 +263,31 @@ fn markers_that_cannot_be_written_are_tried_until_they_can() {
 }
 
 #[test]
-fn a_failed_sync_is_final_until_the_broker_starts_again() {
+fn failed_fsync_is_fatal_until_restart() {
     let (mut bench, p) = about_to_end(TV2);
     bench.files.fail(Failing::Journal, FileError::Io, Some(1));
     assert!(bench.end(5, "a", p, COMMIT).is_err());
     bench.files.mend();
-    assert!(!bench.faults.is_empty(), "the operator is told");
+    assert!(!bench.faults.is_empty(), "a fatal error is reported");
     for _ in 0..3 {
         bench.pass_ms(1_000);
         assert!(bench.end(5, "a", p, COMMIT).is_err());
         assert!(bench.init("a").is_err());
         assert!(bench.write("t-0", Who(9_999, 0), 0, 1).is_err());
     }
-    assert_eq!(bench.fetch(super::looks::UNCOMMITTED, "t-0", 0).records, [0, 1], "reads go on");
+    assert_eq!(
+        bench.fetch(super::looks::UNCOMMITTED, "t-0", 0).records,
+        [0, 1],
+        "reads still succeed"
+    );
     let mut bench = bench.crash();
     assert!(bench.ready);
     assert_eq!(bench.end_until(5, "a", p, COMMIT), Ok(p.next_epoch()));
-    assert_eq!(outcome(&mut bench, &"after the start"), COMMIT);
+    assert_eq!(outcome(&mut bench, &"after the restart"), COMMIT);
 }
 
 #[test]
-fn a_write_that_is_torn_at_any_byte_is_there_as_a_whole_or_not_at_all() {
+fn torn_journal_write_is_atomic_at_any_byte() {
     for flavour in [CLASSIC, TV2] {
         let points = crash_points(flavour, COMMIT);
         for point in 0..points {
@@ -305,7 +313,7 @@ fn a_write_that_is_torn_at_any_byte_is_there_as_a_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_client_that_hangs_up_before_its_answer_has_ended_its_transaction() {
+fn end_txn_completes_when_the_client_disconnects_before_the_response() {
     for flavour in [CLASSIC, TV2] {
         let (mut bench, p) = about_to_end(flavour);
         bench.files.hold_after(0);
@@ -315,12 +323,15 @@ fn a_client_that_hangs_up_before_its_answer_has_ended_its_transaction() {
         assert!(bench.take(id).is_none());
         assert_eq!(bench.state("a"), "CompleteCommit");
         assert_eq!(outcome(&mut bench, &flavour), COMMIT);
-        assert!(bench.end(flavour.end, "a", p, COMMIT).is_ok(), "a repeat over a new connection");
+        assert!(
+            bench.end(flavour.end, "a", p, COMMIT).is_ok(),
+            "a retry on a new connection succeeds"
+        );
     }
 }
 
 #[test]
-fn a_level_that_is_lowered_lets_open_transactions_end_as_they_began() {
+fn open_transactions_complete_after_a_transaction_version_downgrade() {
     for level in [0, 1] {
         let (mut bench, p) = about_to_end(TV2);
         bench.configure(|config| config.transaction_version = level);

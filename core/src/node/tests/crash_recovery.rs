@@ -1,4 +1,4 @@
-//! What a crash or a failing disk leaves behind.
+//! Tests recovery from crashes and disk failures.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -9,7 +9,7 @@ use crate::io::FileError;
 use crate::node::testing::{Bench, Failing};
 
 #[test]
-fn a_batch_that_was_cut_off_is_written_again_and_is_no_duplicate() {
+fn retry_of_a_torn_batch_is_appended_not_deduplicated() {
     for checkpoint in [false, true] {
         for torn in [0, 1, 40, 100, 150] {
             let mut bench = Bench::open();
@@ -25,7 +25,10 @@ fn a_batch_that_was_cut_off_is_written_again_and_is_no_duplicate() {
             assert!(bench.take(id).is_none());
             if checkpoint {
                 bench.pass_ms(70_000);
-                assert!(bench.take(id).is_none(), "its timeout does not cover the disk");
+                assert!(
+                    bench.take(id).is_none(),
+                    "the request timeout does not apply to the disk write"
+                );
             }
             bench.files.tear(torn);
             let mut bench = bench.crash();
@@ -40,7 +43,7 @@ fn a_batch_that_was_cut_off_is_written_again_and_is_no_duplicate() {
 }
 
 #[test]
-fn a_failed_batch_is_forgotten_and_is_no_duplicate() {
+fn retry_of_a_failed_batch_is_appended_not_deduplicated() {
     for later in [1, 2] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -48,7 +51,7 @@ fn a_failed_batch_is_forgotten_and_is_no_duplicate() {
         let q = bench.idempotent();
         bench.write("t-0", p, 0, 3).unwrap();
         bench.files.fail(Failing::Journal, FileError::NoSpace, None);
-        // Several in flight: all that came after the failed one fail with it.
+        // With several batches in flight, all those after the failed one fail too.
         let requests = (0..later)
             .map(|i| (12, produce(12, None, "t-0", batch(p, 3 + 3 * i, 3, false))))
             .chain([(12, produce(12, None, "t-0", batch(q, 0, 1, false)))])
@@ -69,7 +72,7 @@ fn a_failed_batch_is_forgotten_and_is_no_duplicate() {
 }
 
 #[test]
-fn a_crash_at_any_point_keeps_what_was_acknowledged() {
+fn acknowledged_writes_survive_a_crash_at_any_point() {
     let script = |bench: &mut Bench| {
         let mut acknowledged = Vec::new();
         let p = Who(1, 0);
@@ -114,7 +117,7 @@ fn a_crash_at_any_point_keeps_what_was_acknowledged() {
 }
 
 #[test]
-fn producer_ids_are_never_given_twice() {
+fn producer_ids_are_never_reused() {
     let mut seen = BTreeSet::new();
     let mut bench = Bench::open();
     for life in 0..3 {
@@ -132,7 +135,7 @@ fn producer_ids_are_never_given_twice() {
 }
 
 #[test]
-fn a_crash_while_a_block_of_ids_is_being_reserved_gives_none_twice() {
+fn crash_during_producer_id_block_reservation_does_not_reuse_ids() {
     let mut start = Bench::open();
     let mut given = BTreeSet::new();
     for _ in 0..890 {
@@ -147,11 +150,11 @@ fn a_crash_while_a_block_of_ids_is_being_reserved_gives_none_twice() {
             let id = bench.send(5, init(None, LONG_MS, Who::NOBODY));
             match bench.take(id).map(inited) {
                 Some(Ok(who)) => assert!(seen.insert(who.0)),
-                Some(Err(code)) => assert_eq!(code, 14, "not a made-up id"),
+                Some(Err(code)) => assert_eq!(code, 14, "expected COORDINATOR_LOAD_IN_PROGRESS"),
                 None => waiting += 1,
             }
         }
-        assert_eq!(waiting, 0, "an id needs no write of its own");
+        assert_eq!(waiting, 0, "allocating an id does not wait for a write");
         for _ in 0..3 {
             bench = bench.crash();
             for _ in 0..3 {
@@ -163,7 +166,7 @@ fn a_crash_while_a_block_of_ids_is_being_reserved_gives_none_twice() {
 }
 
 #[test]
-fn ids_are_given_again_after_a_block_could_not_be_reserved() {
+fn producer_id_allocation_resumes_after_a_failed_block_reservation() {
     let mut bench = Bench::open();
     let mut seen = BTreeSet::new();
     bench.files.fail(Failing::Journal, FileError::NoSpace, None);
@@ -190,7 +193,7 @@ fn ids_are_given_again_after_a_block_could_not_be_reserved() {
 }
 
 #[test]
-fn every_request_survives_a_full_disk_and_works_again_with_room() {
+fn requests_fail_on_a_full_disk_and_succeed_once_space_is_freed() {
     for checkpoint in [false, true] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -223,7 +226,7 @@ fn every_request_survives_a_full_disk_and_works_again_with_room() {
 }
 
 #[test]
-fn failed_reads_are_an_answer_and_pass() {
+fn read_error_is_not_fatal() {
     let mut bench = Bench::open_with(|config| config.verdict_cache_bytes = 0);
     bench.topic("t", 1);
     bench.plain("t-0", 3);
@@ -237,7 +240,7 @@ fn failed_reads_are_an_answer_and_pass() {
 }
 
 #[test]
-fn without_fsync_a_failed_write_is_no_end() {
+fn write_error_is_not_fatal_without_fsync() {
     let mut bench = Bench::open_with(|config| {
         config.verdict_durability = crate::config::Durability::Os;
     });
@@ -252,7 +255,7 @@ fn without_fsync_a_failed_write_is_no_end() {
 }
 
 #[test]
-fn a_journal_that_is_used_many_times_over_keeps_everything() {
+fn journal_reuse_loses_no_data() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.idempotent();
@@ -271,7 +274,7 @@ fn a_journal_that_is_used_many_times_over_keeps_everything() {
 }
 
 #[test]
-fn a_sync_that_fails_in_a_checkpoint_is_final_too_and_loses_nothing() {
+fn failed_checkpoint_fsync_is_fatal_and_loses_no_data() {
     for error in [FileError::Io, FileError::NoSpace] {
         let mut bench = Bench::open();
         bench.topic("t", 1);

@@ -1,4 +1,4 @@
-//! What a partition remembers of a producer's batches, and for how long.
+//! Tests the window of recent batches that a partition keeps per producer for deduplication.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use super::looks::COMMITTED;
 use super::verbs::{ABORT, CLASSIC, COMMIT, OLD, TV2, Who};
 use crate::node::testing::Bench;
 
-/// Six batches of three; every base offset is its first sequence.
+/// Writes six batches of three records. Each base offset equals the batch's base sequence.
 fn six_batches(bench: &mut Bench, to: &str, who: Who) {
     for sequence in [0, 3, 6, 9, 12, 15] {
         assert_eq!(bench.write(to, who, sequence, 3), Ok(i64::from(sequence)));
@@ -14,7 +14,7 @@ fn six_batches(bench: &mut Bench, to: &str, who: Who) {
 }
 
 #[test]
-fn a_retry_inside_the_window_gets_its_old_offset_and_one_outside_does_not() {
+fn retry_is_deduplicated_only_inside_the_window() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.idempotent();
@@ -22,7 +22,11 @@ fn a_retry_inside_the_window_gets_its_old_offset_and_one_outside_does_not() {
     for sequence in [15, 12, 9, 6, 3] {
         assert_eq!(bench.write("t-0", p, sequence, 3), Ok(i64::from(sequence)));
     }
-    assert_eq!(bench.write("t-0", p, 0, 3), Err(45), "the sixth oldest");
+    assert_eq!(
+        bench.write("t-0", p, 0, 3),
+        Err(45),
+        "the sixth most recent batch is outside the window"
+    );
     assert_eq!(bench.write("t-0", p, 18, 3), Ok(18));
     let q = bench.idempotent();
     assert_eq!(bench.write("t-0", q, 0, 3), Ok(21));
@@ -31,7 +35,7 @@ fn a_retry_inside_the_window_gets_its_old_offset_and_one_outside_does_not() {
 }
 
 #[test]
-fn a_range_that_only_overlaps_a_remembered_batch_is_no_duplicate() {
+fn overlapping_sequence_range_is_not_a_duplicate() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.idempotent();
@@ -66,7 +70,7 @@ fn windows_are_per_partition_and_per_producer() {
 }
 
 #[test]
-fn a_retry_in_a_transaction_gets_its_old_offset_in_every_flavour() {
+fn transactional_retry_is_deduplicated_in_every_protocol_version() {
     for flavour in [OLD, CLASSIC, TV2] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -85,12 +89,12 @@ fn a_retry_in_a_transaction_gets_its_old_offset_in_every_flavour() {
     }
 }
 
-/// How a broker ends, and what is done to its files before it begins again.
+/// The way the broker is stopped.
 #[derive(Clone, Copy, Debug)]
 enum End {
     Clean,
     Crash,
-    /// A checkpoint (snapshots), more batches, a crash.
+    /// A checkpoint, which writes producer snapshots, then more batches, then a crash.
     CheckpointThenCrash,
 }
 
@@ -117,7 +121,7 @@ const SNAPSHOTS: [Snapshots; 6] = [
 
 fn tamper(files: &mut crate::node::testing::Files, end: End, how: Snapshots) {
     let snapshots = files.paths("t-0/").iter().filter(|path| path.ends_with(".snapshot")).count();
-    assert!(snapshots > 0 || matches!(end, End::Crash), "there is something to change");
+    assert!(snapshots > 0 || matches!(end, End::Crash), "expected a snapshot to modify");
     match how {
         Snapshots::Left => {}
         Snapshots::Empty => {
@@ -157,7 +161,7 @@ fn again(mut bench: Bench, end: End, how: Snapshots) -> Bench {
 }
 
 #[test]
-fn all_five_batches_are_known_after_every_kind_of_start() {
+fn dedup_window_survives_every_kind_of_restart() {
     for end in ENDS {
         for how in SNAPSHOTS {
             let mut bench = Bench::open();
@@ -184,7 +188,7 @@ fn all_five_batches_are_known_after_every_kind_of_start() {
 }
 
 #[test]
-fn an_open_transaction_and_the_aborted_list_are_known_after_every_kind_of_start() {
+fn open_and_aborted_transactions_survive_every_kind_of_restart() {
     for end in ENDS {
         for how in SNAPSHOTS {
             let mut bench =
@@ -218,7 +222,7 @@ fn an_open_transaction_and_the_aborted_list_are_known_after_every_kind_of_start(
 }
 
 #[test]
-fn sequences_go_on_at_zero_after_the_largest() {
+fn sequence_wraps_to_zero_after_the_maximum() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     assert_eq!(bench.plain("t-0", 1), 0);
@@ -228,14 +232,18 @@ fn sequences_go_on_at_zero_after_the_largest() {
     assert_eq!(bench.write("t-0", p, 2, 2), Ok(11));
     assert_eq!(bench.producers("t-0")[0].last_sequence, 3);
     assert_eq!(bench.write("t-0", p, 0, 1), Err(45));
-    assert_eq!(bench.write("t-0", p, 2_147_483_645, 5), Ok(6), "a retry over the wrap");
+    assert_eq!(bench.write("t-0", p, 2_147_483_645, 5), Ok(6), "a retry across the wraparound");
     let mut bench = bench.crash();
-    assert_eq!(bench.write("t-0", p, 2_147_483_645, 5), Ok(6), "and after a crash");
+    assert_eq!(
+        bench.write("t-0", p, 2_147_483_645, 5),
+        Ok(6),
+        "a retry across the wraparound after a crash"
+    );
     assert_eq!(bench.write("t-0", p, 4, 1), Ok(13));
 }
 
 #[test]
-fn a_batch_that_ends_at_the_largest_sequence_is_followed_by_zero() {
+fn batch_ending_at_the_maximum_sequence_is_followed_by_zero() {
     for last in [1, 2, 7] {
         let mut bench = Bench::open();
         bench.topic("t", 1);

@@ -1,5 +1,5 @@
-//! Fetches that say of which epoch the client's last record is (KIP-595): where the logs part, the
-//! client is sent back.
+//! Tests Fetch requests that carry `last_fetched_epoch` (KIP-595). If the client's log has
+//! diverged, the response contains the diverging epoch and its end offset.
 
 use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_response::PartitionData;
@@ -18,12 +18,13 @@ fn asking(offset: i64, last_fetched_epoch: i32) -> FetchRequestData {
 
 fn told(bench: &mut Bench, request: FetchRequestData) -> PartitionData {
     let Response::Fetch(answer) = bench.ask(12, Request::Fetch(request)) else {
-        panic!("another answer")
+        panic!("expected a Fetch response")
     };
     answer.data.responses[0].partitions[0].clone()
 }
 
-/// A log with three records of its first epoch, and after a restart two of its second.
+/// Creates a log with three records in its first leader epoch and, after a restart, two in its
+/// second.
 fn two_epochs() -> (Bench, i32, i32) {
     let mut bench = Bench::open();
     bench.topic("t", 1);
@@ -37,7 +38,7 @@ fn two_epochs() -> (Bench, i32, i32) {
 }
 
 #[test]
-fn a_client_whose_log_parts_from_this_one_is_told_where_at_once() {
+fn diverging_epoch_is_returned_immediately() {
     let (mut bench, first, second) = two_epochs();
     for (offset, epoch, diverges) in [
         (2, first, None),
@@ -51,29 +52,29 @@ fn a_client_whose_log_parts_from_this_one_is_told_where_at_once() {
         let part = told(&mut bench, FetchRequestData { max_wait_ms: 0, ..asking(offset, epoch) });
         let told = &part.diverging_epoch;
         let found = (told.epoch >= 0).then_some((told.epoch, told.end_offset));
-        assert_eq!((part.error_code, found), (0, diverges), "{offset} of epoch {epoch}");
+        assert_eq!((part.error_code, found), (0, diverges), "offset {offset}, epoch {epoch}");
         assert_eq!(part.high_watermark, 5);
-        assert_eq!(bench.now.at, before, "the answer did not wait");
+        assert_eq!(bench.now.at, before, "the response must be immediate");
     }
 }
 
 #[test]
-fn a_session_that_goes_on_in_a_version_without_a_word_for_it_is_told_so() {
+fn divergence_in_a_session_continued_at_v11_is_unsupported_version() {
     let (mut bench, first, _) = two_epochs();
     let request = FetchRequestData { session_epoch: 0, ..asking(4, first) };
     let Response::Fetch(answer) = bench.ask(12, Request::Fetch(request)) else {
-        panic!("another answer")
+        panic!("expected a Fetch response")
     };
     let session_id = answer.data.session_id;
     let request = FetchRequestData { session_id, session_epoch: 1, ..Default::default() };
     let Response::Fetch(answer) = bench.ask(11, Request::Fetch(request)) else {
-        panic!("another answer")
+        panic!("expected a Fetch response")
     };
     assert_eq!(answer.data.error_code, ErrorCode::UnsupportedVersion.code());
 }
 
 #[test]
-fn an_epoch_that_never_was_and_a_deleted_offset_are_out_of_range() {
+fn unknown_epoch_and_deleted_offset_are_out_of_range() {
     let (mut bench, first, second) = two_epochs();
     bench.delete_records("t-0", 1).unwrap();
     for (offset, epoch) in [(4, second + 1), (0, first)] {
@@ -84,7 +85,7 @@ fn an_epoch_that_never_was_and_a_deleted_offset_are_out_of_range() {
 }
 
 #[test]
-fn nobody_follows_this_broker() {
+fn follower_fetch_is_rejected() {
     let (mut bench, _, second) = two_epochs();
     let mut request = FetchRequestData { replica_id: 7, ..asking(0, -1) };
     let part = told(&mut bench, request.clone());

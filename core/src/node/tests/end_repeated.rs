@@ -1,4 +1,5 @@
-//! Ends that are repeated, contradicted, or of nothing.
+//! Tests EndTxn requests that are retried, conflict with an earlier decision, or end an empty
+//! transaction.
 
 use super::looks::COMMITTED;
 use super::verbs::{
@@ -15,7 +16,7 @@ const fn other(decision: crate::types::Decision) -> crate::types::Decision {
 }
 
 #[test]
-fn a_tv2_end_whose_answer_was_lost_is_answered_again() {
+fn tv2_end_txn_retry_returns_the_same_response() {
     for decision in [COMMIT, ABORT] {
         for crash in [false, true] {
             let mut bench = Bench::open();
@@ -34,7 +35,7 @@ fn a_tv2_end_whose_answer_was_lost_is_answered_again() {
             assert_eq!(bench.ends("t-0"), (4, 4), "one marker");
             assert_eq!(bench.write_as(TV2, "a", "t-0", p1, 0, 3), Ok(4));
             for late in [COMMIT, ABORT] {
-                assert_eq!(bench.end(5, "a", p, late), Err(90), "the next one is open");
+                assert_eq!(bench.end(5, "a", p, late), Err(90), "the next transaction is open");
             }
             assert_eq!(bench.ends("t-0"), (4, 7));
             assert_eq!(bench.end(5, "a", p1, COMMIT), Ok(p.epoch(2)));
@@ -43,7 +44,7 @@ fn a_tv2_end_whose_answer_was_lost_is_answered_again() {
 }
 
 #[test]
-fn a_copy_right_behind_a_tv2_end_meets_it_or_is_a_repeat() {
+fn concurrent_duplicate_tv2_end_txn_writes_one_marker() {
     for copies in [1, 3] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -61,7 +62,7 @@ fn a_copy_right_behind_a_tv2_end_meets_it_or_is_a_repeat() {
 }
 
 #[test]
-fn a_classic_end_is_repeated_without_a_second_marker() {
+fn classic_end_txn_retry_writes_no_second_marker() {
     for flavour in [OLD, CLASSIC] {
         for decision in [ABORT, COMMIT] {
             let mut bench = Bench::open();
@@ -75,7 +76,7 @@ fn a_classic_end_is_repeated_without_a_second_marker() {
                 assert!(bench.end(flavour.end, "a", p, decision).is_ok());
                 assert_eq!(bench.end(flavour.end, "a", p, other(decision)), Err(48));
             }
-            assert_eq!(bench.open_on("t-0"), [0], "the other producer's");
+            assert_eq!(bench.open_on("t-0"), [0], "the other producer's transaction is still open");
             assert_eq!(bench.ends("t-0"), (0, 5));
             assert!(bench.end(flavour.end, "b", q, COMMIT).is_ok());
             assert_eq!(bench.ends("t-0"), (6, 6));
@@ -84,7 +85,7 @@ fn a_classic_end_is_repeated_without_a_second_marker() {
 }
 
 #[test]
-fn the_end_and_the_sweep_at_the_same_moment_have_one_decision() {
+fn end_txn_racing_with_the_timeout_check_has_one_outcome() {
     for flavour in [CLASSIC, TV2] {
         for sweep_first in [false, true] {
             let mut bench = Bench::open_with(|config| {
@@ -95,7 +96,7 @@ fn the_end_and_the_sweep_at_the_same_moment_have_one_decision() {
             for to in ["t-0", "t-1"] {
                 bench.write_as(flavour, "a", to, p, 0, 2).unwrap();
             }
-            // Past the timeout, before the sweep that notices it.
+            // The timeout has passed, but the periodic check has not run yet.
             let before = bench.now.at.after_ms(2_000);
             bench.now.at = before;
             bench.files.hold_after(0);
@@ -131,7 +132,7 @@ fn the_end_and_the_sweep_at_the_same_moment_have_one_decision() {
 }
 
 #[test]
-fn transactions_that_end_at_the_same_moment_on_the_same_partitions_all_end() {
+fn concurrent_transactions_on_the_same_partitions_all_complete() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = Bench::open();
         bench.topic("t", 2);
@@ -166,7 +167,7 @@ fn transactions_that_end_at_the_same_moment_on_the_same_partitions_all_end() {
 }
 
 #[test]
-fn a_classic_end_of_nothing_is_refused_and_harmless() {
+fn classic_end_txn_without_a_transaction_is_rejected() {
     for flavour in [OLD, CLASSIC] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -182,20 +183,20 @@ fn a_classic_end_of_nothing_is_refused_and_harmless() {
 }
 
 #[test]
-fn a_tv2_abort_of_nothing_raises_the_epoch_and_a_commit_is_refused() {
+fn tv2_empty_abort_bumps_the_epoch_and_empty_commit_is_rejected() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
-    assert_eq!(bench.end(5, "a", p, COMMIT), Err(48), "a fresh id");
+    assert_eq!(bench.end(5, "a", p, COMMIT), Err(48), "a new transactional id");
     let p1 = p.next_epoch();
     assert_eq!(bench.end(5, "a", p, ABORT), Ok(p1));
     assert_eq!(bench.end(5, "a", p, ABORT), Ok(p1), "repeated");
     assert_eq!(bench.end(5, "a", p1, COMMIT), Err(48), "after an empty abort");
-    assert!(bench.end(4, "a", p1, ABORT).is_ok(), "classic, a repeat");
+    assert!(bench.end(4, "a", p1, ABORT).is_ok(), "a classic retry");
     assert_eq!(bench.end(4, "a", p1, COMMIT), Err(48));
     let p2 = bench.end(5, "a", p1, ABORT).unwrap();
     assert_eq!(p2, p.epoch(2));
-    assert_eq!(bench.ends("t-0"), (0, 0), "no marker anywhere");
+    assert_eq!(bench.ends("t-0"), (0, 0), "no marker is written");
     bench.write_as(TV2, "a", "t-0", p2, 0, 1).unwrap();
     let p3 = bench.end(5, "a", p2, COMMIT).unwrap();
     assert_eq!(bench.end(5, "a", p3, COMMIT), Err(48), "after a commit");
@@ -204,7 +205,7 @@ fn a_tv2_abort_of_nothing_raises_the_epoch_and_a_commit_is_refused() {
 }
 
 #[test]
-fn an_added_partition_makes_an_empty_end_real() {
+fn end_txn_writes_markers_to_added_partitions_without_records() {
     for decision in [COMMIT, ABORT] {
         let mut bench = Bench::open();
         bench.topic("t", 2);
@@ -218,7 +219,7 @@ fn an_added_partition_makes_an_empty_end_real() {
 }
 
 #[test]
-fn a_new_instance_meets_an_end_in_progress() {
+fn requests_during_end_txn_get_concurrent_transactions() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -232,13 +233,13 @@ fn a_new_instance_meets_an_end_in_progress() {
     let ids = bench.send_at_once(requests);
     assert!(ended(bench.await_answer(ids[0])).is_ok());
     assert_eq!(ended(bench.await_answer(ids[1])), Err(51));
-    assert_eq!(ended(bench.await_answer(ids[2])), Err(51), "never NONE for the abort");
+    assert_eq!(ended(bench.await_answer(ids[2])), Err(51), "the abort must not succeed");
     assert_eq!(inited(bench.await_answer(ids[3])), Err(51));
     assert_eq!(bench.visible("t-0"), [0]);
 }
 
 #[test]
-fn a_decision_is_answered_while_its_markers_are_held_back() {
+fn end_txn_responds_before_markers_are_written() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();

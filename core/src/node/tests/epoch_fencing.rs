@@ -1,4 +1,4 @@
-//! Epochs, and who is fenced by them.
+//! Tests producer epoch bumps and fencing.
 
 use std::sync::LazyLock;
 
@@ -16,13 +16,14 @@ fn with_sweep_of_200_ms() -> Bench {
     })
 }
 
-/// How a version of a request says that a newer instance took over.
+/// Returns the fencing error for a request version: INVALID_PRODUCER_EPOCH before `since`, then
+/// PRODUCER_FENCED.
 const fn fenced(since: i16, version: i16) -> i16 {
     if version < since { 47 } else { 90 }
 }
 
 #[test]
-fn a_timed_out_transaction_fences_its_producer() {
+fn transaction_timeout_fences_the_producer() {
     for flavour in [CLASSIC, OLD] {
         let mut bench = with_sweep_of_200_ms();
         bench.topic("t", 1);
@@ -44,7 +45,7 @@ fn a_timed_out_transaction_fences_its_producer() {
 }
 
 #[test]
-fn a_transaction_within_its_timeout_is_left_alone_and_one_that_began_earlier_is_not() {
+fn each_transaction_is_aborted_only_after_its_own_timeout() {
     let mut bench = with_sweep_of_200_ms();
     bench.topic("t", 1);
     let short = bench.init_for("short", 1_000).unwrap();
@@ -62,7 +63,7 @@ fn a_transaction_within_its_timeout_is_left_alone_and_one_that_began_earlier_is_
 }
 
 #[test]
-fn a_transaction_times_out_across_a_crash_too() {
+fn transaction_times_out_across_a_crash() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = with_sweep_of_200_ms();
         bench.topic("t", 2);
@@ -81,7 +82,7 @@ fn a_transaction_times_out_across_a_crash_too() {
 }
 
 #[test]
-fn in_flight_when_the_broker_gave_up_on_it() {
+fn tv2_requests_after_a_timeout_are_fenced_except_abort() {
     let mut bench = with_sweep_of_200_ms();
     bench.topic("t", 2);
     let p = bench.init_for("a", 1_000).unwrap();
@@ -91,7 +92,11 @@ fn in_flight_when_the_broker_gave_up_on_it() {
     for _ in 0..2 {
         assert_eq!(bench.end(5, "a", p, COMMIT), Err(90));
         assert_eq!(bench.write_in(12, "a", "t-0", p, 3, 3), Err(47));
-        assert_eq!(bench.write_in(12, "a", "t-1", p, 0, 3), Err(47), "never in the transaction");
+        assert_eq!(
+            bench.write_in(12, "a", "t-1", p, 0, 3),
+            Err(47),
+            "a partition that was never in the transaction"
+        );
         assert_eq!(bench.end(5, "a", p, ABORT), Ok(p1));
     }
     let seen = bench.fetch(COMMITTED, "t-0", 0);
@@ -103,7 +108,7 @@ fn in_flight_when_the_broker_gave_up_on_it() {
 }
 
 #[test]
-fn a_new_instance_ends_the_old_ones_transaction_and_fences_it() {
+fn new_producer_instance_aborts_and_fences_the_old_one() {
     for flavour in [OLD, CLASSIC, TV2] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -126,19 +131,20 @@ fn a_new_instance_ends_the_old_ones_transaction_and_fences_it() {
 }
 
 #[test]
-fn an_unknown_producer_id_is_another_fault_than_an_old_epoch() {
+fn unknown_producer_id_and_wrong_epoch_return_different_errors() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
     let other = Who(p.0 + 1_000, 0);
     assert_eq!(bench.add(3, "a", other, &["t-0"]), [49]);
     assert_eq!(bench.end(5, "a", other, COMMIT), Err(49));
-    assert_eq!(bench.add_offsets(3, "b", p, "g"), 49, "an unknown id");
+    assert_eq!(bench.add_offsets(3, "b", p, "g"), 49, "an unknown transactional id");
     assert_eq!(bench.end(4, "b", p, ABORT), Err(49));
-    assert_eq!(bench.end(5, "a", p.epoch(7), ABORT), Err(90), "an epoch that is to come");
+    assert_eq!(bench.end(5, "a", p.epoch(7), ABORT), Err(90), "a future epoch");
 }
 
-/// A node with a producer at epoch 32766 and an empty topic; made once, for it takes long.
+/// Returns a node with an empty topic and a producer at epoch 32766. The result is cached, because
+/// it is slow to build.
 fn at_the_last_epoch(flavour: Flavour) -> (Bench, Who) {
     static TV2_MADE: LazyLock<(Bench, Who)> = LazyLock::new(|| count_up(TV2));
     static CLASSIC_MADE: LazyLock<(Bench, Who)> = LazyLock::new(|| count_up(CLASSIC));
@@ -161,14 +167,14 @@ fn count_up(flavour: Flavour) -> (Bench, Who) {
 }
 
 #[test]
-fn the_last_epoch_is_ended_and_another_id_takes_over() {
+fn end_txn_at_the_last_epoch_rotates_the_producer_id() {
     for (decision, other) in [(COMMIT, ABORT), (ABORT, COMMIT)] {
         let (mut bench, p) = at_the_last_epoch(TV2);
         assert_eq!(bench.write_as(TV2, "a", "t-0", p, 0, 2), Ok(0));
         let q = bench.end(5, "a", p, decision).unwrap();
         assert_ne!(q.0, p.0);
         assert_eq!(q.1, 0);
-        assert_eq!(bench.end(5, "a", p, decision), Ok(q), "a repeat");
+        assert_eq!(bench.end(5, "a", p, decision), Ok(q), "a retry");
         assert_eq!(bench.end(5, "a", p, other), Err(48));
         let seen = bench.fetch(COMMITTED, "t-0", 0);
         assert_eq!(seen.markers[0].who, p.epoch(32_767));
@@ -178,14 +184,14 @@ fn the_last_epoch_is_ended_and_another_id_takes_over() {
         assert_eq!(bench.write_in(12, "a", "t-0", p.epoch(32_767), 0, 1), Err(49));
         assert_eq!(bench.add(3, "a", p, &["t-0"]), [49]);
         let mut bench = bench.crash();
-        assert_eq!(bench.end_until(5, "a", p, decision), Ok(q), "a repeat after a crash");
+        assert_eq!(bench.end_until(5, "a", p, decision), Ok(q), "a retry after a crash");
         assert_eq!(bench.write_as(TV2, "a", "t-0", q, 0, 1), Ok(3));
         assert_eq!(bench.end(5, "a", q, COMMIT), Ok(q.next_epoch()));
     }
 }
 
 #[test]
-fn a_new_instance_at_the_last_epoch_gets_another_id() {
+fn new_instance_at_the_last_epoch_gets_a_new_producer_id() {
     for flavour in [TV2, CLASSIC] {
         let (mut bench, p) = at_the_last_epoch(flavour);
         bench.write_as(flavour, "a", "t-0", p, 0, 2).unwrap();
@@ -201,7 +207,7 @@ fn a_new_instance_at_the_last_epoch_gets_another_id() {
 }
 
 #[test]
-fn the_timeout_at_the_last_epoch_leaves_nothing_stuck() {
+fn timeout_at_the_last_epoch_aborts_and_rotates_the_producer_id() {
     let (mut bench, p) = at_the_last_epoch(TV2);
     bench.write_as(TV2, "a", "t-0", p, 0, 2).unwrap();
     bench.pass_ms(61_000);
@@ -217,7 +223,7 @@ fn the_timeout_at_the_last_epoch_leaves_nothing_stuck() {
 }
 
 #[test]
-fn an_idle_classic_producer_at_the_last_epoch_gets_another_id() {
+fn idle_classic_producer_at_the_last_epoch_gets_a_new_id() {
     let (mut bench, p) = at_the_last_epoch(CLASSIC);
     let q = bench.init("a").unwrap();
     assert_ne!(q.0, p.0);
@@ -225,7 +231,7 @@ fn an_idle_classic_producer_at_the_last_epoch_gets_another_id() {
 }
 
 #[test]
-fn fencing_while_the_transaction_log_cannot_be_written_uses_up_no_epochs() {
+fn failed_fencing_writes_do_not_consume_epochs() {
     for attempts in [1, 3, 200] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -248,7 +254,7 @@ fn fencing_while_the_transaction_log_cannot_be_written_uses_up_no_epochs() {
 }
 
 #[test]
-fn after_a_crash_in_a_failing_fence_the_epoch_is_one_that_was_written() {
+fn crash_after_failed_fencing_restores_the_persisted_epoch() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -259,12 +265,15 @@ fn after_a_crash_in_a_failing_fence_the_epoch_is_one_that_was_written() {
     }
     let mut bench = bench.crash();
     assert_eq!(bench.describe("a"), Ok(("Ongoing".into(), p, ["t-0".into()].into())));
-    assert!(bench.end_until(4, "a", p, COMMIT).is_ok(), "nothing that was answered fenced it");
+    assert!(
+        bench.end_until(4, "a", p, COMMIT).is_ok(),
+        "no successful request fenced the producer"
+    );
     assert_eq!(bench.visible("t-0"), [0]);
 }
 
 #[test]
-fn many_instances_at_once_get_different_epochs_or_an_error() {
+fn concurrent_init_producer_id_returns_distinct_epochs_or_an_error() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     bench.init("a").unwrap();
@@ -286,7 +295,7 @@ fn many_instances_at_once_get_different_epochs_or_an_error() {
 }
 
 #[test]
-fn an_end_and_a_new_instance_at_once_have_one_outcome() {
+fn end_txn_racing_with_init_producer_id_has_one_outcome() {
     for init_first in [false, true] {
         for flavour in [CLASSIC, TV2] {
             let mut bench = Bench::open();
@@ -316,7 +325,7 @@ fn an_end_and_a_new_instance_at_once_have_one_outcome() {
 }
 
 #[test]
-fn an_instance_that_names_itself_after_its_timeout_goes_on() {
+fn producer_can_reinitialize_with_its_epoch_after_a_timeout() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = with_sweep_of_200_ms();
         bench.topic("t", 1);
@@ -332,7 +341,7 @@ fn an_instance_that_names_itself_after_its_timeout_goes_on() {
 }
 
 #[test]
-fn a_clock_that_jumps_ends_no_transaction() {
+fn wall_clock_jump_does_not_abort_a_transaction() {
     for jump_ms in [-3_600_000, 3_600_000] {
         let mut bench = with_sweep_of_200_ms();
         bench.topic("t", 1);
@@ -349,11 +358,15 @@ fn a_clock_that_jumps_ends_no_transaction() {
 }
 
 #[test]
-fn a_repeat_of_a_bump_is_recognized_after_a_crash_also_around_the_change_of_the_producer_id() {
-    // KAFKA-20357: Apache Kafka 4.4.0 answers all of these PRODUCER_FENCED.
+fn epoch_bump_retry_is_recognized_after_a_crash_and_id_rotation() {
+    // KAFKA-20357: Apache Kafka 4.4.0 returns PRODUCER_FENCED for all of these.
     let mut bench = Bench::open();
     let p = bench.init("a").unwrap();
-    assert_eq!(bench.init_as(5, "a", p), Ok(p.next_epoch()), "the answer is lost");
+    assert_eq!(
+        bench.init_as(5, "a", p),
+        Ok(p.next_epoch()),
+        "the first attempt, whose response is lost"
+    );
     let mut bench = bench.crash();
     assert_eq!(bench.init_until_as("a", p), Ok(p.next_epoch()));
 
@@ -368,12 +381,16 @@ fn a_repeat_of_a_bump_is_recognized_after_a_crash_also_around_the_change_of_the_
     assert_eq!(bench.write_as(TV2, "a", "t-0", q, 0, 1), Ok(0));
     let next = bench.end(5, "a", q, COMMIT).unwrap();
     let mut bench = bench.crash();
-    assert_eq!(bench.init_until_as("a", p), Err(90), "somebody has gone on");
-    assert_eq!(bench.init_as(5, "a", q), Ok(next), "the commit moved its epoch");
+    assert_eq!(
+        bench.init_until_as("a", p),
+        Err(90),
+        "the producer has since moved to a later epoch"
+    );
+    assert_eq!(bench.init_as(5, "a", q), Ok(next), "the commit bumped the epoch");
 }
 
 #[test]
-fn the_commit_after_a_timeout_is_fenced_after_a_crash_too() {
+fn commit_after_a_timeout_is_fenced_after_a_crash() {
     let mut bench = with_sweep_of_200_ms();
     bench.topic("t", 1);
     let p = bench.init_for("a", 1_000).unwrap();
@@ -386,7 +403,8 @@ fn the_commit_after_a_timeout_is_fenced_after_a_crash_too() {
 }
 
 impl Bench {
-    /// InitProducerId of an instance that goes on, again while it is loaded.
+    /// Sends InitProducerId with the current producer id and epoch, retrying while the coordinator
+    /// loads.
     fn init_until_as(&mut self, id: &str, who: Who) -> Result<Who, i16> {
         for _ in 0..100 {
             match self.init_as(5, id, who) {
@@ -394,6 +412,6 @@ impl Bench {
                 other => return other,
             }
         }
-        panic!("{id} is never loaded");
+        panic!("timed out waiting for the coordinator to load {id}");
     }
 }

@@ -1,4 +1,4 @@
-//! When `min_bytes` are there, and a Fetch is answered.
+//! Tests when a Fetch has satisfied `min_bytes` and completes.
 
 use super::looks::{COMMITTED, fetch_request, fetched};
 use super::verbs::{produce, produced};
@@ -6,7 +6,7 @@ use crate::batch::{BatchBuilder, Screened};
 use crate::node::testing::Bench;
 use crate::wire::Request;
 
-/// The limits of a Fetch.
+/// The size limits of a Fetch.
 struct Limits {
     min_bytes: i32,
     max_bytes: i32,
@@ -14,15 +14,15 @@ struct Limits {
 }
 
 impl Bench {
-    /// Writes one record of so many bytes.
+    /// Produces one record with a value of `bytes` bytes.
     fn of_size(&mut self, to: &str, bytes: usize) {
         let mut batch = BatchBuilder::new(self.wall_ms());
         batch.push(Some(b"k"), Some(&alloc::vec![b'v'; bytes]), &[]);
         let request = produce(11, None, to, Screened::Batch(batch.build()));
-        produced(self.ask(11, request)).expect("it is written");
+        produced(self.ask(11, request)).expect("the write succeeds");
     }
 
-    /// Whether a Fetch is answered before its time is over, and with how many records.
+    /// Returns the number of records if the Fetch completes before `max_wait_ms`, otherwise `None`.
     fn is_answered(&mut self, from: &[(&str, i64)], limits: &Limits) -> Option<usize> {
         let mut request = fetch_request(COMMITTED, from);
         request.max_wait_ms = 10_000;
@@ -35,14 +35,14 @@ impl Bench {
         let answer = self.take(id);
         if answer.is_none() {
             self.pass_ms(10_000);
-            self.take(id).expect("its time is over");
+            self.take(id).expect("max_wait_ms has passed");
         }
         answer.map(|answer| fetched(answer).iter().map(|part| part.records.len()).sum())
     }
 }
 
 #[test]
-fn a_partition_that_has_more_than_its_limit_counts_as_the_limit() {
+fn partition_counts_toward_min_bytes_up_to_its_limit() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     for _ in 0..5 {
@@ -50,25 +50,28 @@ fn a_partition_that_has_more_than_its_limit_counts_as_the_limit() {
     }
     const ALL: i32 = 1 << 20;
     for (min_bytes, max_bytes, of_partition, expected) in [
-        // Two batches of some 370 bytes fit, and 1000 bytes count.
+        // Two batches of about 370 bytes fit, and the partition counts as 1000 bytes.
         (1_000, ALL, 1_000, Some(2)),
         (1_001, ALL, 1_000, None),
-        // More than the whole answer may have is not waited for.
+        // `min_bytes` is capped at `max_bytes`.
         (ALL, 1_000, ALL, Some(2)),
         (ALL, 1_000, 900, None),
-        // The first batch comes whatever its size.
+        // The first batch is returned regardless of its size.
         (200, ALL, 100, Some(1)),
         (3_000, ALL, ALL, None),
         (1, ALL, ALL, Some(5)),
     ] {
         let limits = Limits { min_bytes, max_bytes, of_partition };
         let seen = bench.is_answered(&[("t-0", 0)], &limits);
-        assert_eq!(seen, expected, "{min_bytes} of {max_bytes}, {of_partition} each");
+        assert_eq!(
+            seen, expected,
+            "min_bytes {min_bytes}, max_bytes {max_bytes}, partition limit {of_partition}"
+        );
     }
 }
 
 #[test]
-fn what_lies_in_an_older_segment_is_answered_at_once() {
+fn fetch_from_an_older_segment_completes_immediately() {
     let mut bench = Bench::open();
     bench.topic_with("t", 1, &[("segment.ms", "1000")]);
     bench.of_size("t-0", 100);
@@ -81,7 +84,7 @@ fn what_lies_in_an_older_segment_is_answered_at_once() {
 }
 
 #[test]
-fn a_fetch_that_waits_is_answered_by_the_same_rule() {
+fn delayed_fetch_applies_the_same_partition_limits() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     let mut request = fetch_request(COMMITTED, &[("t-0", 0), ("t-1", 0)]);
@@ -92,16 +95,16 @@ fn a_fetch_that_waits_is_answered_by_the_same_rule() {
     let id = bench.send(12, Request::Fetch(request));
     for _ in 0..3 {
         bench.of_size("t-0", 300);
-        assert!(bench.take(id).is_none(), "one partition counts 500 bytes at most");
+        assert!(bench.take(id).is_none(), "one partition counts for at most 500 bytes");
     }
     bench.of_size("t-1", 300);
     assert!(bench.take(id).is_none());
     bench.of_size("t-1", 300);
-    assert_eq!(fetched(bench.take(id).expect("both have their limit")).len(), 2);
+    assert_eq!(fetched(bench.take(id).expect("both partitions have reached their limit")).len(), 2);
 }
 
 #[test]
-fn what_a_partition_has_no_room_for_is_not_there_for_the_next_one() {
+fn truncated_batch_counts_against_max_bytes_for_later_partitions() {
     let mut bench = Bench::open();
     bench.topic("t", 3);
     for (to, bytes) in [("t-0", 300), ("t-0", 300), ("t-1", 20), ("t-2", 300)] {
@@ -109,10 +112,10 @@ fn what_a_partition_has_no_room_for_is_not_there_for_the_next_one() {
     }
     let none = Some(alloc::vec![]);
     for (next, of_partition, expected) in [
-        // The second batch does not fit, and takes what is left all the same.
+        // The second batch does not fit, but still uses up the remaining bytes.
         ("t-1", 600, (0, none.clone())),
         ("t-1", 400, (1, none.clone())),
-        // Where a batch is cut, Kafka's answer has no list of aborted transactions.
+        // If a batch is truncated, Kafka's response has no aborted transaction list.
         ("t-2", 400, (0, None)),
         ("t-2", 600, (0, none)),
     ] {
@@ -122,12 +125,12 @@ fn what_a_partition_has_no_room_for_is_not_there_for_the_next_one() {
         let answer = fetched(bench.ask(12, Request::Fetch(request)));
         assert_eq!(answer[0].records.len(), 1);
         let second = (answer[1].records.len(), answer[1].aborted.clone());
-        assert_eq!(second, expected, "{next} behind {of_partition} bytes");
+        assert_eq!(second, expected, "{next} after a partition limit of {of_partition} bytes");
     }
 }
 
 #[test]
-fn less_than_nothing_is_no_limit_to_read_by() {
+fn negative_fetch_limit_is_an_invalid_request() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     for to in ["t-0", "t-1"] {
@@ -143,6 +146,6 @@ fn less_than_nothing_is_no_limit_to_read_by() {
         let answer = fetched(bench.ask(12, Request::Fetch(request)));
         let seen: alloc::vec::Vec<_> =
             answer.iter().map(|part| (part.code, part.records.len())).collect();
-        assert_eq!(seen, expected, "{of_partition} of {of_answer}");
+        assert_eq!(seen, expected, "partition limit {of_partition}, max_bytes {of_answer}");
     }
 }

@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227) as a consumer meets them.
+//! Tests fetch sessions (KIP-227) from a consumer's point of view.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -47,14 +47,14 @@ fn told(answer: &FetchResponse) -> Vec<(i32, usize)> {
 impl Bench {
     fn poll(&mut self, request: FetchRequestData) -> FetchResponse {
         let Response::Fetch(answer) = self.ask(12, Request::Fetch(request)) else {
-            panic!("another answer")
+            panic!("expected a Fetch response")
         };
         answer
     }
 }
 
 #[test]
-fn a_session_tells_what_is_new_and_nothing_else() {
+fn incremental_fetch_returns_only_changed_partitions() {
     let mut bench = Bench::open();
     bench.topic("t", 3);
     let first = bench.poll(request(0, 0, &[("t-0", 0), ("t-1", 0), ("t-2", 0)]));
@@ -66,12 +66,12 @@ fn a_session_tells_what_is_new_and_nothing_else() {
     let news = bench.poll(request(id, 2, &[]));
     assert_eq!((news.data.session_id, news.data.responses.len()), (id, 1));
     assert!(matches!(told(&news)[..], [(1, size)] if size > 0));
-    // The consumer moves on: an offset that is not changed is asked for again.
+    // The consumer advances its offset. Otherwise the session would fetch the old offset again.
     assert_eq!(told(&bench.poll(request(id, 3, &[("t-1", 2)]))), []);
 }
 
 #[test]
-fn what_is_forgotten_is_not_told() {
+fn forgotten_partition_is_not_returned() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     let id = bench.poll(request(0, 0, &[("t-0", 0), ("t-1", 0)])).data.session_id;
@@ -84,7 +84,7 @@ fn what_is_forgotten_is_not_told() {
 }
 
 #[test]
-fn an_epoch_is_served_once_and_an_unknown_session_never() {
+fn stale_session_epoch_and_unknown_session_are_rejected() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let id = bench.poll(request(0, 0, &[("t-0", 0)])).data.session_id;
@@ -94,7 +94,7 @@ fn an_epoch_is_served_once_and_an_unknown_session_never() {
     assert_eq!(code(id ^ 1, 1), ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(code(0, 5), ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(code(id, 2), 0);
-    // A last, full fetch ends it.
+    // A full fetch with epoch -1 closes the session.
     let last = bench.poll(request(id, -1, &[("t-0", 0)]));
     assert_eq!((last.data.session_id, last.data.error_code), (0, 0));
     let after = bench.poll(request(id, 3, &[])).data.error_code;
@@ -102,7 +102,7 @@ fn an_epoch_is_served_once_and_an_unknown_session_never() {
 }
 
 #[test]
-fn a_deleted_topic_is_an_error_in_the_session_until_it_is_forgotten() {
+fn deleted_topic_returns_an_error_on_every_incremental_fetch() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     bench.topic("u", 1);
@@ -110,13 +110,15 @@ fn a_deleted_topic_is_an_error_in_the_session_until_it_is_forgotten() {
     bench.delete_topic("u");
     for epoch in [1, 2] {
         let answer = bench.poll(request(id, epoch, &[]));
-        let [topic] = &answer.data.responses[..] else { panic!("one topic is told") };
+        let [topic] = &answer.data.responses[..] else {
+            panic!("expected one topic in the response")
+        };
         assert_eq!(topic.partitions[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
     }
 }
 
 #[test]
-fn a_session_goes_on_knowing_the_name_of_a_topic_that_is_gone() {
+fn session_remembers_the_name_of_a_deleted_topic() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let topic_id = bench.node.broker.meta.topic("t").unwrap().id.to_kafka();
@@ -125,7 +127,7 @@ fn a_session_goes_on_knowing_the_name_of_a_topic_that_is_gone() {
     by_id.topics[0].topic_id = topic_id;
     let ask = |bench: &mut Bench, request| {
         let Response::Fetch(answer) = bench.ask(13, Request::Fetch(request)) else {
-            panic!("another answer")
+            panic!("expected a Fetch response")
         };
         (answer.data.session_id, answer.data.responses[0].partitions[0].error_code)
     };
@@ -138,7 +140,7 @@ fn a_session_goes_on_knowing_the_name_of_a_topic_that_is_gone() {
 }
 
 #[test]
-fn without_slots_there_are_no_sessions() {
+fn no_session_is_created_without_cache_slots() {
     let mut bench = Bench::open_with(|config| config.max_incremental_fetch_session_cache_slots = 0);
     bench.topic("t", 1);
     assert_eq!(bench.poll(request(0, 0, &[("t-0", 0)])).data.session_id, 0);

@@ -1,4 +1,4 @@
-//! What a survey sees, while others go on.
+//! Tests the metrics scan, including changes that happen while it runs.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -16,7 +16,7 @@ use crate::types::TopicPartition;
 use crate::wire::{Request, Response};
 
 impl Bench {
-    /// The figures, and how many steps they took.
+    /// Runs a scan, calling `between` between steps. Returns the metrics and the number of steps.
     fn survey(&mut self, mut between: impl FnMut(&mut Self, usize)) -> (Figures, usize) {
         let (mut survey, mut steps) = (Survey::default(), 1);
         while !self.node.view().look(&mut survey) {
@@ -43,7 +43,7 @@ fn commit(group: &str, topic: &str, offsets: &[(i32, i64)]) -> Request {
 }
 
 #[test]
-fn many_partitions_are_looked_at_in_many_steps() {
+fn scan_of_many_partitions_takes_many_steps() {
     let mut bench = Bench::open();
     bench.topic("t", 2_000);
     bench.topic("u", 3);
@@ -55,7 +55,7 @@ fn many_partitions_are_looked_at_in_many_steps() {
 }
 
 #[test]
-fn a_survey_goes_on_when_the_topic_it_is_at_is_deleted() {
+fn scan_continues_when_the_current_topic_is_deleted() {
     let mut bench = Bench::open();
     bench.topic("t", 1_000);
     bench.topic("u", 3);
@@ -69,7 +69,7 @@ fn a_survey_goes_on_when_the_topic_it_is_at_is_deleted() {
 }
 
 #[test]
-fn who_holds_the_last_stable_offset_is_known_as_long_as_it_does() {
+fn scan_reports_the_producer_that_blocks_the_last_stable_offset() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     bench.plain("t-1", 2);
@@ -89,7 +89,7 @@ fn who_holds_the_last_stable_offset_is_known_as_long_as_it_does() {
 
     bench.end_until(TV2.end, "first", first, COMMIT).unwrap();
     let figures = bench.node.view().figures();
-    assert_eq!(figures.held.len(), 1, "now the second holds it");
+    assert_eq!(figures.held.len(), 1, "the second transaction now blocks the partition");
     assert_eq!(figures.held[0].producer.producer_id, second.0);
     bench.end_until(TV2.end, "second", second, COMMIT).unwrap();
     let figures = bench.node.view().figures();
@@ -97,13 +97,13 @@ fn who_holds_the_last_stable_offset_is_known_as_long_as_it_does() {
 }
 
 #[test]
-fn what_a_group_has_not_read_is_counted_up_to_the_end() {
+fn consumer_lag_is_measured_to_the_high_watermark() {
     let mut bench = Bench::open();
     bench.topic("t", 400);
     bench.plain("t-7", 5);
     let before =
         CommittedOffset { partition: TopicPartition::new("t", 0), offset: i64::MIN, end: 5 };
-    assert_eq!(before.lag(), 5, "a client may commit any number");
+    assert_eq!(before.lag(), 5, "a client may commit any offset");
     assert_eq!(CommittedOffset { offset: i64::MAX, ..before }.lag(), 0);
     let offsets: Vec<_> =
         (0..400).map(|partition| (partition, i64::from(partition == 7))).collect();

@@ -1,4 +1,4 @@
-//! Nothing is left open that nobody will end (KAFKA-12671, KAFKA-14402).
+//! Tests that late writes do not cause hanging transactions (KAFKA-12671, KAFKA-14402).
 
 use super::looks::COMMITTED;
 use super::verbs::{
@@ -9,7 +9,7 @@ use crate::types::Decision;
 
 const V10: Flavour = Flavour { produce: 10, ..CLASSIC };
 
-/// How a Produce of this version says that the partition is not in a transaction.
+/// Returns the error that this Produce version uses for a partition that is not in the transaction.
 const fn not_in_transaction(version: i16) -> i16 {
     if version >= 11 { 120 } else { 48 }
 }
@@ -22,7 +22,7 @@ fn nothing_hangs(bench: &mut Bench, to: &str) {
 }
 
 #[test]
-fn a_classic_write_that_arrives_after_the_end_is_refused() {
+fn classic_write_after_end_txn_is_rejected() {
     for flavour in [OLD, V10, CLASSIC] {
         for decision in [ABORT, COMMIT] {
             let mut bench = Bench::open();
@@ -43,7 +43,7 @@ fn a_classic_write_that_arrives_after_the_end_is_refused() {
 }
 
 #[test]
-fn a_tv2_write_that_arrives_after_the_end_is_of_an_old_epoch() {
+fn tv2_write_after_end_txn_is_rejected_for_its_stale_epoch() {
     for written in [false, true] {
         let mut bench = Bench::open();
         bench.topic("t", 2);
@@ -69,22 +69,30 @@ fn a_tv2_write_that_arrives_after_the_end_is_of_an_old_epoch() {
 }
 
 #[test]
-fn a_write_to_a_partition_that_was_not_added_is_refused() {
+fn write_to_a_partition_that_was_not_added_is_rejected() {
     for flavour in [OLD, V10, CLASSIC] {
         let mut bench = Bench::open();
         bench.topic("t", 2);
         let p = bench.init("a").unwrap();
         let refused = Err(not_in_transaction(flavour.produce));
-        assert_eq!(bench.write_in(flavour.produce, "a", "t-0", p, 0, 1), refused, "none at all");
+        assert_eq!(
+            bench.write_in(flavour.produce, "a", "t-0", p, 0, 1),
+            refused,
+            "no partition was added"
+        );
         assert_eq!(bench.add(flavour.add, "a", p, &["t-0"]), [0]);
-        assert_eq!(bench.write_in(flavour.produce, "a", "t-1", p, 0, 1), refused, "another one");
+        assert_eq!(
+            bench.write_in(flavour.produce, "a", "t-1", p, 0, 1),
+            refused,
+            "a different partition was added"
+        );
         assert_eq!(bench.write_in(flavour.produce, "a", "t-0", p, 0, 1), Ok(0));
         nothing_hangs(&mut bench, "t-1");
     }
 }
 
 #[test]
-fn a_refused_write_may_be_sent_again_once_the_partition_was_added() {
+fn rejected_write_succeeds_after_the_partition_is_added() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -97,7 +105,7 @@ fn a_refused_write_may_be_sent_again_once_the_partition_was_added() {
 }
 
 #[test]
-fn a_write_in_flight_with_its_end_is_in_the_transaction_or_is_refused() {
+fn write_racing_with_end_txn_joins_the_transaction_or_is_rejected() {
     let decisions: [Decision; 2] = [COMMIT, ABORT];
     for flavour in [CLASSIC, TV2] {
         for decision in decisions {
@@ -140,7 +148,7 @@ fn a_write_in_flight_with_its_end_is_in_the_transaction_or_is_refused() {
 }
 
 #[test]
-fn a_transactional_batch_without_its_id_and_a_plain_one_with_it_are_refused_or_stay_out() {
+fn transactional_batch_without_a_transactional_id_is_rejected() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -153,7 +161,7 @@ fn a_transactional_batch_without_its_id_and_a_plain_one_with_it_are_refused_or_s
 }
 
 #[test]
-fn without_verification_a_late_classic_write_is_ended_by_an_operator() {
+fn operator_can_abort_a_hanging_transaction_when_verification_is_off() {
     let mut bench = Bench::open_with(|config| {
         config.transaction_partition_verification_enable = false;
     });
@@ -161,7 +169,11 @@ fn without_verification_a_late_classic_write_is_ended_by_an_operator() {
     let p = bench.init("a").unwrap();
     bench.add(3, "a", p, &["t-0"]);
     bench.end(4, "a", p, ABORT).unwrap();
-    assert_eq!(bench.write_in(11, "a", "t-0", p, 0, 1), Ok(1), "it hangs");
+    assert_eq!(
+        bench.write_in(11, "a", "t-0", p, 0, 1),
+        Ok(1),
+        "the late write starts a hanging transaction"
+    );
     assert_eq!(bench.ends("t-0"), (1, 2));
     let epoch = bench.producers("t-0")[0].coordinator_epoch;
     assert_eq!(bench.marker(1, p, ABORT, epoch, "t-0"), 0);

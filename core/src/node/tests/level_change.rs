@@ -1,4 +1,4 @@
-//! The feature transaction.version, changed while transactions are open.
+//! Tests changes of the `transaction.version` feature while transactions are open.
 
 use alloc::vec::Vec;
 
@@ -11,9 +11,8 @@ use crate::node::testing::Bench;
 use crate::types::Decision;
 use crate::wire::{ApiVersionsRequest, Request, Response};
 
-/// Every change of level, up and down.
+/// Every upgrade and downgrade, as (from, to).
 const CHANGES: [(i16, i16); 6] = [(0, 1), (0, 2), (1, 2), (2, 1), (2, 0), (1, 0)];
-/// UNSUPPORTED_VERSION.
 const REFUSED: i16 = 35;
 
 impl Bench {
@@ -26,7 +25,7 @@ impl Bench {
         bench
     }
 
-    /// Moves the level with UpdateFeatures.
+    /// Changes the level with UpdateFeatures.
     fn move_level(&mut self, level: i16) {
         let (told, _) = self.told_level();
         let update = FeatureUpdateKey {
@@ -38,13 +37,13 @@ impl Bench {
         let data =
             UpdateFeaturesRequestData { feature_updates: [update].into(), ..Default::default() };
         let Response::UpdateFeatures(answer) = self.ask(2, Request::UpdateFeatures(data)) else {
-            panic!("another answer")
+            panic!("expected an UpdateFeatures response")
         };
         assert_eq!(answer.error_code, 0, "{told} -> {level}");
         assert_eq!(self.told_level().0, level);
     }
 
-    /// What ApiVersions tells: the finalized level, and the epoch of the features.
+    /// Returns the finalized level and the features epoch from ApiVersions.
     fn told_level(&mut self) -> (i16, i64) {
         let request = Request::ApiVersions(ApiVersionsRequest {
             client_software_name: text("test"),
@@ -61,7 +60,7 @@ impl Bench {
         (level, answer.finalized_features_epoch)
     }
 
-    /// A transaction over both partitions and a group, the second after something was done.
+    /// Writes to both partitions in one transaction, calling `between` between the writes.
     fn open_across(
         &mut self,
         flavour: Flavour,
@@ -73,7 +72,7 @@ impl Bench {
         self.write_as(flavour, "a", "t-1", who, 0, 1)
     }
 
-    /// Both partitions and nothing else say that this was the decision.
+    /// Asserts that the transaction has ended with `decision` in both partitions.
     fn was_decided(&mut self, decision: Decision, what: &dyn core::fmt::Debug) {
         for to in ["t-0", "t-1"] {
             let seen = self.fetch(COMMITTED, to, 0);
@@ -84,7 +83,7 @@ impl Bench {
 }
 
 #[test]
-fn a_client_of_old_ends_its_open_transaction_across_every_change_and_crash() {
+fn classic_transaction_completes_across_every_level_change_and_crash() {
     for (from, to) in CHANGES {
         for flavour in [CLASSIC, OLD] {
             for decision in [COMMIT, ABORT] {
@@ -97,7 +96,7 @@ fn a_client_of_old_ends_its_open_transaction_across_every_change_and_crash() {
                     let mut bench = if crash { bench.crash() } else { bench };
                     let ended = bench.end_until(flavour.end, "a", p, decision);
                     assert_eq!(ended, Ok(p), "{what:?}");
-                    assert_eq!(bench.end_until(flavour.end, "a", p, decision), Ok(p), "a repeat");
+                    assert_eq!(bench.end_until(flavour.end, "a", p, decision), Ok(p), "a retry");
                     bench.was_decided(decision, &what);
                     assert_eq!(bench.write_as(flavour, "a", "t-0", p, 1, 1), Ok(2), "{what:?}");
                     assert!(bench.end(flavour.end, "a", p, COMMIT).is_ok(), "{what:?}");
@@ -109,8 +108,8 @@ fn a_client_of_old_ends_its_open_transaction_across_every_change_and_crash() {
 }
 
 #[test]
-fn a_client_of_old_that_is_new_by_the_end_ends_its_transaction_with_a_bump() {
-    // What a Java producer does that was restarted, or learns of the level in between.
+fn classic_transaction_ended_with_v5_after_an_upgrade_bumps_the_epoch() {
+    // A Java producer does this if it restarts or learns the new level during the transaction.
     for from in [0, 1] {
         for decision in [COMMIT, ABORT] {
             let mut bench = Bench::at_level(from);
@@ -118,7 +117,7 @@ fn a_client_of_old_that_is_new_by_the_end_ends_its_transaction_with_a_bump() {
             bench.open_across(CLASSIC, p, |bench| bench.move_level(2)).unwrap();
             let next = bench.end_until(5, "a", p, decision).unwrap();
             assert_eq!(next, p.next_epoch());
-            assert_eq!(bench.end_until(5, "a", p, decision), Ok(next), "a repeat");
+            assert_eq!(bench.end_until(5, "a", p, decision), Ok(next), "a retry");
             bench.was_decided(decision, &(from, decision));
             assert_eq!(bench.write_as(TV2, "a", "t-0", next, 0, 1), Ok(2));
             let mut bench = bench.crash();
@@ -128,7 +127,7 @@ fn a_client_of_old_that_is_new_by_the_end_ends_its_transaction_with_a_bump() {
 }
 
 #[test]
-fn a_transaction_of_version_2_ends_at_level_1_as_it_began_and_no_other_begins() {
+fn level_1_completes_open_tv2_transactions_and_rejects_new_ones() {
     for decision in [COMMIT, ABORT] {
         for crash in [false, true] {
             let mut bench = Bench::at_level(2);
@@ -137,7 +136,7 @@ fn a_transaction_of_version_2_ends_at_level_1_as_it_began_and_no_other_begins() 
             let mut bench = if crash { bench.crash() } else { bench };
             let next = bench.end_until(5, "a", p, decision).unwrap();
             assert_eq!(next, p.next_epoch());
-            assert_eq!(bench.end_until(5, "a", p, decision), Ok(next), "a repeat");
+            assert_eq!(bench.end_until(5, "a", p, decision), Ok(next), "a retry");
             bench.was_decided(decision, &(decision, crash));
             assert_eq!(bench.write_as(TV2, "a", "t-0", next, 0, 1), Err(REFUSED));
             assert_eq!(bench.end(5, "a", next, ABORT), Err(REFUSED));
@@ -148,7 +147,7 @@ fn a_transaction_of_version_2_ends_at_level_1_as_it_began_and_no_other_begins() 
 }
 
 #[test]
-fn at_level_0_a_transaction_of_version_2_is_ended_as_of_old_or_by_the_next_instance() {
+fn level_0_ends_a_tv2_transaction_by_classic_end_txn_or_init() {
     for decision in [COMMIT, ABORT] {
         let mut bench = Bench::at_level(2);
         let p = bench.init("a").unwrap();
@@ -172,7 +171,7 @@ fn at_level_0_a_transaction_of_version_2_is_ended_as_of_old_or_by_the_next_insta
 }
 
 #[test]
-fn a_decision_made_at_one_level_is_carried_out_at_another_also_after_a_crash() {
+fn decision_survives_a_level_change_and_a_crash() {
     for (from, to) in CHANGES {
         for flavour in [CLASSIC, TV2] {
             if flavour.is_tv2() && from < 2 {
@@ -195,7 +194,7 @@ fn a_decision_made_at_one_level_is_carried_out_at_another_also_after_a_crash() {
 }
 
 #[test]
-fn a_transaction_times_out_at_a_level_it_did_not_begin_at() {
+fn transaction_times_out_after_a_level_change() {
     for (from, to) in CHANGES {
         let flavour = if from == 2 { TV2 } else { CLASSIC };
         let mut bench = Bench::at_level(from);
@@ -212,7 +211,7 @@ fn a_transaction_times_out_at_a_level_it_did_not_begin_at() {
 }
 
 #[test]
-fn every_change_is_told_with_a_newer_epoch_of_the_features_and_outlives_a_crash() {
+fn level_change_bumps_the_features_epoch_and_survives_a_crash() {
     let mut bench = Bench::at_level(2);
     let mut epochs: Vec<i64> = [bench.told_level().1].into();
     for level in [1, 0, 2, 0, 1, 2] {

@@ -1,4 +1,5 @@
-//! Log cleaning, retention by time and size, and segments that grow old: through the whole node.
+//! Tests log compaction, retention by time and size, and time-based segment rolling through the
+//! whole node.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -10,7 +11,7 @@ use crate::config::BrokerConfig;
 use crate::node::testing::Bench;
 use crate::types::{PartitionId, TopicPartition};
 
-/// Small segments, and a cleaner that is never far away.
+/// Configures small segments and frequent cleaner and retention runs.
 fn tidy(config: &mut BrokerConfig) {
     config.segment_bytes_max = 600;
     config.log_cleaner_backoff_ms = 1_000;
@@ -27,7 +28,7 @@ impl Bench {
         self.node.broker.meta.partition_id(&TopicPartition::new(topic, partition)).unwrap()
     }
 
-    /// Everything of a partition that a reader of this isolation gets: offsets and values.
+    /// Returns the offset and value of every record that is visible at this isolation level.
     fn contents(&mut self, isolation: i8, to: &str) -> Vec<(i64, String)> {
         let mut next = self.list_offset(isolation, to, -2).unwrap().0;
         let end = self.list_offset(isolation, to, -1).unwrap().0;
@@ -37,12 +38,14 @@ impl Bench {
             assert_eq!(seen.code, 0);
             let last = batch::headers(core::slice::from_ref(&seen.bytes)).last();
             all.extend(seen.visible.iter().copied().zip(seen.values.iter().cloned()));
-            next = last.map(|last: BatchHeader| last.last_offset() + 1).expect("no empty answer");
+            next = last
+                .map(|last: BatchHeader| last.last_offset() + 1)
+                .expect("the response contains a batch");
         }
         all
     }
 
-    /// Records of one key, by nobody, one batch each.
+    /// Produces non-idempotent records with the same key, one per batch.
     fn fill(&mut self, to: &str, key: &str, values: core::ops::Range<i32>) {
         for value in values {
             let batch = BatchBuilder::new(self.now.wall_ms).record(
@@ -57,7 +60,7 @@ impl Bench {
 }
 
 #[test]
-fn of_every_key_the_last_committed_value_is_there_however_a_log_was_cleaned() {
+fn compaction_keeps_the_last_committed_value_of_every_key() {
     for crash in [false, true] {
         let mut bench = Bench::open_with(tidy);
         bench.topic_with("t", 1, &COMPACT);
@@ -84,7 +87,7 @@ fn of_every_key_the_last_committed_value_is_there_however_a_log_was_cleaned() {
             assert!(!has("a0") && !has("a18"), "{seen:?}");
         }
         let after = bench.node.broker.store.log_bytes(bench.partition("t-0"));
-        assert!(after < before / 2, "{after} of {before}");
+        assert!(after < before / 2, "{after} bytes after, {before} before");
         assert_eq!(bench.faults, [""; 0]);
         bench.write_as(TV2, "p", "t-0", p, 0, 1).unwrap();
         bench.end(5, "p", p, COMMIT).unwrap();
@@ -92,9 +95,10 @@ fn of_every_key_the_last_committed_value_is_there_however_a_log_was_cleaned() {
     }
 }
 
-/// Once the abort's marker is gone nothing would end it for a reader that the list names it to.
+/// Once the abort marker is removed, the transaction must leave the aborted list. Otherwise a
+/// consumer would never see it end, and would drop the producer's later records.
 #[test]
-fn what_a_producer_committed_behind_an_abort_is_read_when_the_aborts_marker_was_cleaned_away() {
+fn committed_records_stay_visible_after_an_earlier_abort_marker_is_cleaned() {
     let mut bench = Bench::open_with(tidy);
     bench.topic_with("t", 1, &COMPACT);
     let mut p = bench.init("p").unwrap();
@@ -112,14 +116,14 @@ fn what_a_producer_committed_behind_an_abort_is_read_when_the_aborts_marker_was_
         bench.fill("t-0", "b", 20 * round..20 * (round + 1));
         bench.pass_ms(20_000);
     }
-    assert_eq!(aborted(&bench), [], "its marker is gone");
+    assert_eq!(aborted(&bench), [], "the abort marker was cleaned");
     let seen = bench.contents(COMMITTED, "t-0");
     let left: Vec<_> = committed.iter().filter(|one| seen.contains(one)).collect();
     assert!(!left.is_empty(), "{seen:?}");
 }
 
 #[test]
-fn nothing_at_or_above_the_last_stable_offset_is_cleaned() {
+fn compaction_stops_at_the_last_stable_offset() {
     let mut bench = Bench::open_with(tidy);
     bench.topic_with("t", 1, &COMPACT);
     let p = bench.init("p").unwrap();
@@ -134,7 +138,7 @@ fn nothing_at_or_above_the_last_stable_offset_is_cleaned() {
 }
 
 #[test]
-fn a_repeat_is_recognized_although_its_record_was_cleaned() {
+fn retry_is_deduplicated_after_its_record_is_compacted() {
     let mut bench = Bench::open_with(tidy);
     bench.topic_with("t", 1, &COMPACT);
     let p = bench.idempotent();
@@ -144,7 +148,7 @@ fn a_repeat_is_recognized_although_its_record_was_cleaned() {
     bench.fill("t-0", "k", 0..30);
     bench.pass_ms(20_000);
     assert!(bench.contents(UNCOMMITTED, "t-0").iter().all(|(offset, _)| *offset > 4));
-    // Without the snapshot the log alone has to say it.
+    // Without the snapshot, the producer state must be rebuilt from the log.
     let mut bench = bench.restart_after(|files| files.remove_all(".snapshot"));
     for sequence in [0, 2, 4] {
         assert_eq!(bench.write("t-0", p, sequence, 1), Ok(i64::from(sequence)), "{sequence}");
@@ -154,7 +158,7 @@ fn a_repeat_is_recognized_although_its_record_was_cleaned() {
 }
 
 #[test]
-fn the_logs_of_the_coordinators_stay_small_and_say_the_same() {
+fn compaction_shrinks_coordinator_logs_and_preserves_their_state() {
     let mut bench = Bench::open_with(tidy);
     bench.topic("t", 1);
     let mut p = bench.init("p").unwrap();
@@ -175,7 +179,7 @@ fn the_logs_of_the_coordinators_stay_small_and_say_the_same() {
     let before: u64 = sizes(&bench).iter().sum();
     bench.pass_ms(60_000);
     let after: u64 = sizes(&bench).iter().sum();
-    assert!(after < before / 3, "{after} of {before}");
+    assert!(after < before / 3, "{after} bytes after, {before} before");
     let mut bench = bench.crash();
     bench.pass_ms(1_000);
     assert_eq!(bench.group_offset("g", "t-0", true), Ok(58));
@@ -186,7 +190,7 @@ fn the_logs_of_the_coordinators_stay_small_and_say_the_same() {
 }
 
 #[test]
-fn what_is_older_or_more_than_a_topic_keeps_goes() {
+fn retention_deletes_segments_by_time_and_size() {
     let mut bench = Bench::open_with(tidy);
     bench.topic_with("old", 1, &[("retention.ms", "5000")]);
     bench.topic_with("big", 1, &[("retention.bytes", "1500")]);
@@ -201,7 +205,11 @@ fn what_is_older_or_more_than_a_topic_keeps_goes() {
     bench.fill("old-0", "k", 30..31);
     bench.pass_ms(8_000);
     let bench = &mut bench.crash();
-    assert_eq!(bench.list_offset(COMMITTED, "old-0", -2), Ok((31, -1)), "also the newest segment");
+    assert_eq!(
+        bench.list_offset(COMMITTED, "old-0", -2),
+        Ok((31, -1)),
+        "the active segment is deleted too"
+    );
     assert_eq!(bench.node.broker.store.log_bytes(bench.partition("old-0")), 0);
     assert_eq!(bench.list_offset(COMMITTED, "kept-0", -2), Ok((0, -1)));
     bench.fill("old-0", "k", 31..32);
@@ -209,7 +217,7 @@ fn what_is_older_or_more_than_a_topic_keeps_goes() {
 }
 
 #[test]
-fn a_segment_is_closed_when_its_records_are_old() {
+fn segment_rolls_after_segment_ms() {
     let mut bench = Bench::open_with(|config| {
         tidy(config);
         config.segment_bytes_max = 0;
@@ -218,7 +226,7 @@ fn a_segment_is_closed_when_its_records_are_old() {
     bench.fill("t-0", "k", 0..3);
     bench.now.wall_ms += 1_001;
     bench.fill("t-0", "k", 3..4);
-    // Written behind: by the next checkpoint at the latest.
+    // Segments are written asynchronously, at the latest by the next checkpoint.
     bench.pass_ms(120_000);
     let path = "t-0/00000000000000000003.log";
     assert!(bench.files.length(path) > 0);

@@ -1,4 +1,4 @@
-//! What the tests look at: fetches, offsets, descriptions.
+//! Test helpers for read-only requests: Fetch, ListOffsets, OffsetFetch and the describe APIs.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -27,7 +27,7 @@ use crate::wire::{Request, Response};
 pub(super) const UNCOMMITTED: i8 = 0;
 pub(super) const COMMITTED: i8 = 1;
 
-/// A marker in a log.
+/// A transaction marker in a Fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     pub(super) offset: i64,
@@ -35,23 +35,23 @@ pub(super) struct Seen {
     pub(super) decision: Decision,
 }
 
-/// One partition of a Fetch answer.
+/// One partition of a Fetch response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fetched {
     pub(super) code: i16,
-    /// Offsets of all data records in the answer.
+    /// Offsets of all data records in the response.
     pub(super) records: Vec<i64>,
-    /// Offsets of those that an application gets after the client's filter.
+    /// Offsets of the records that remain after the client drops aborted transactions.
     pub(super) visible: Vec<i64>,
-    /// Their values.
+    /// Values of the visible records.
     pub(super) values: Vec<String>,
     pub(super) markers: Vec<Seen>,
-    /// Producer id and first offset; `None` for null.
+    /// The aborted transactions, as (producer id, first offset). `None` if the list is null.
     pub(super) aborted: Option<Vec<(i64, i64)>>,
     pub(super) lso: i64,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
-    /// The batches' bytes.
+    /// The raw batches.
     pub(super) bytes: Bytes,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn fetch_request(isolation: i8, from: &[(&str, i64)]) -> FetchRequest
     }
 }
 
-/// Every partition of an answer, in order.
+/// Returns every partition of a Fetch response, in order.
 pub(super) fn fetched(response: Response) -> Vec<Fetched> {
     let Response::Fetch(answer) = response else { panic!("{response:?}") };
     assert_eq!(answer.data.error_code, 0);
@@ -110,13 +110,13 @@ pub(super) fn fetched(response: Response) -> Vec<Fetched> {
 }
 
 impl Fetched {
-    /// Reads the batches as a client does.
+    /// Decodes the batches and filters aborted transactions as a client does.
     fn read(&mut self) {
         let mut pending = self.aborted.clone().unwrap_or_default();
         pending.sort_by_key(|(_, first)| *first);
         let mut aborted: BTreeSet<i64> = BTreeSet::new();
         for batch in batch::batches(self.bytes.clone()) {
-            let batch = batch.expect("whole batches");
+            let batch = batch.expect("the batch is complete");
             let header = batch.header();
             while pending.first().is_some_and(|(_, first)| *first <= header.last_offset()) {
                 aborted.insert(pending.remove(0).0);
@@ -147,7 +147,7 @@ impl Fetched {
         }
     }
 
-    /// The offsets of the markers.
+    /// Returns the offsets of the markers.
     pub(super) fn marker_offsets(&self) -> Vec<i64> {
         self.markers.iter().map(|marker| marker.offset).collect()
     }
@@ -168,7 +168,7 @@ impl Bench {
         self.fetch_all(12, isolation, &[(to, from)]).remove(0)
     }
 
-    /// The same on and on, until nothing more comes: an answer ends where a file does.
+    /// Fetches repeatedly until no records are left, because a response ends at a segment boundary.
     pub(super) fn fetch_to_end(&mut self, isolation: i8, to: &str, from: i64) -> Fetched {
         let mut all = self.fetch(isolation, to, from);
         loop {
@@ -185,7 +185,7 @@ impl Bench {
         }
     }
 
-    /// What a read_committed application gets of a partition, from its start.
+    /// Returns the offsets that a `read_committed` application sees, from the log start offset.
     pub(super) fn visible(&mut self, to: &str) -> Vec<i64> {
         let mut all = Vec::new();
         let mut next = self.list_offset(COMMITTED, to, -2).unwrap().0;
@@ -199,7 +199,7 @@ impl Bench {
         }
     }
 
-    /// (last stable offset, high watermark).
+    /// Returns the last stable offset and the high watermark.
     pub(super) fn ends(&mut self, to: &str) -> (i64, i64) {
         (
             self.list_offset(COMMITTED, to, -1).unwrap().0,
@@ -207,7 +207,7 @@ impl Bench {
         )
     }
 
-    /// ListOffsets: offset and timestamp.
+    /// Sends ListOffsets and returns the offset and timestamp.
     pub(super) fn list_offset(
         &mut self,
         isolation: i8,
@@ -235,7 +235,7 @@ impl Bench {
         ok(part.error_code).map(|()| (part.offset, part.timestamp))
     }
 
-    /// OffsetFetch of one partition.
+    /// Sends OffsetFetch for one partition.
     pub(super) fn group_offset(
         &mut self,
         group: &str,
@@ -265,7 +265,7 @@ impl Bench {
         ok(part.error_code).map(|()| part.committed_offset)
     }
 
-    /// DescribeTransactions: the state, the producer, the partitions.
+    /// Sends DescribeTransactions and returns the state, producer and partitions.
     pub(super) fn describe(&mut self, id: &str) -> Result<(String, Who, Vec<String>), i16> {
         let request = Request::DescribeTransactions(DescribeTransactionsRequestData {
             transactional_ids: vec![text(id)],
@@ -288,7 +288,7 @@ impl Bench {
         self.describe(id).unwrap().0
     }
 
-    /// DescribeProducers of one partition.
+    /// Sends DescribeProducers for one partition.
     pub(super) fn producers(&mut self, to: &str) -> Vec<ProducerState> {
         let (topic, partition) = split(to);
         let request = Request::DescribeProducers(DescribeProducersRequestData {
@@ -305,7 +305,7 @@ impl Bench {
         part.active_producers.clone()
     }
 
-    /// First offsets of the transactions that are open on a partition.
+    /// Returns the first offsets of the open transactions in a partition.
     pub(super) fn open_on(&mut self, to: &str) -> Vec<i64> {
         let producers = self.producers(to);
         producers.iter().map(|p| p.current_txn_start_offset).filter(|at| *at >= 0).collect()

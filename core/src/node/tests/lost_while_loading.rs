@@ -1,4 +1,5 @@
-//! A member loses a partition whose coordinator still reads its log from the bucket.
+//! Tests a broker that loses a coordinator partition while it is still loading the log from the
+//! bucket.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -10,13 +11,13 @@ use crate::memory::Bucket;
 use crate::node::testing::Bench;
 use crate::time::{Now, Timestamp};
 
-/// A life of member 1, which ends the one before it.
+/// Starts a new incarnation of broker 1, which seals the previous one.
 fn life(number: u128) -> Bench {
     let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
     Bench::in_bucket(1, number << 64, now, |config| config.verdict_journal_bytes = 1 << 20)
 }
 
-/// Lets five seconds pass. Without `reads`, those of records are not answered and stay wanted.
+/// Runs the broker for five seconds. If `reads` is false, ranged GETs stay pending.
 fn run(member: &mut Bench, bucket: &mut Bucket, reads: bool) {
     let mut held = Vec::new();
     for _ in 0..500 {
@@ -38,8 +39,9 @@ fn run(member: &mut Bench, bucket: &mut Bucket, reads: bool) {
 }
 
 #[test]
-fn a_coordinator_that_is_lost_while_it_loads_is_no_fault() {
-    // So long that its log gets an object of its own, at the checkpoint of the next life.
+fn losing_a_coordinator_partition_while_loading_is_not_fatal() {
+    // The id is long enough that the next incarnation's checkpoint writes a remote segment for the
+    // log.
     let id = &"a".repeat(30_000);
     let (bucket, first) = (&mut Bucket::default(), &mut life(1));
     run(first, bucket, true);

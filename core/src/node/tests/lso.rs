@@ -1,4 +1,4 @@
-//! What read_committed may see, by offset and by time; and what Fetch waits for.
+//! Tests what `read_committed` can see, by offset and by timestamp, and when a Fetch waits.
 
 use super::looks::{COMMITTED, UNCOMMITTED, fetch_request, fetched};
 use super::verbs::{ABORT, CLASSIC, COMMIT, OLD, TV2, batch, produce, produced};
@@ -35,7 +35,7 @@ fn read_committed_stops_below_the_last_stable_offset() {
 }
 
 #[test]
-fn the_first_open_transaction_of_several_holds_the_offset() {
+fn earliest_open_transaction_determines_the_last_stable_offset() {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -66,7 +66,7 @@ fn timed(bench: &mut Bench, id: Option<&str>, who: super::verbs::Who, sequence: 
 }
 
 #[test]
-fn look_ups_by_time_respect_the_last_stable_offset() {
+fn timestamp_lookup_respects_the_last_stable_offset() {
     for decision in [COMMIT, ABORT] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -84,14 +84,18 @@ fn look_ups_by_time_respect_the_last_stable_offset() {
         assert_eq!(bench.list_offset(COMMITTED, "t-0", 250), Ok((2, 300)));
         let mut bench = bench.restart();
         assert_eq!(bench.list_offset(COMMITTED, "t-0", 150), Ok((1, 200)));
-        assert_eq!(bench.list_offset(COMMITTED, "t-0", 301).unwrap().0, 3, "the marker's time");
+        assert_eq!(
+            bench.list_offset(COMMITTED, "t-0", 301).unwrap().0,
+            3,
+            "the marker's timestamp"
+        );
         assert_eq!(bench.list_offset(COMMITTED, "t-0", i64::MAX), Ok((-1, -1)));
         assert_eq!(bench.list_offset(COMMITTED, "t-0", -2), Ok((0, -1)));
     }
 }
 
 #[test]
-fn a_fetch_waits_for_bytes_it_may_see() {
+fn fetch_waits_for_records_visible_at_its_isolation_level() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -106,13 +110,16 @@ fn a_fetch_waits_for_bytes_it_may_see() {
     assert!(bench.take(uncommitted).is_none());
     bench.write_as(TV2, "a", "t-0", p, 0, 1).unwrap();
     assert_eq!(fetched(bench.take(uncommitted).unwrap())[0].records, [0]);
-    assert!(bench.take(committed).is_none(), "an open record wakes nobody here");
+    assert!(
+        bench.take(committed).is_none(),
+        "an uncommitted record must not complete a read_committed fetch"
+    );
     bench.end(5, "a", p, COMMIT).unwrap();
     assert_eq!(fetched(bench.take(committed).unwrap())[0].visible, [0]);
 }
 
 #[test]
-fn a_fetch_that_sees_nothing_is_answered_at_its_deadline() {
+fn empty_fetch_completes_at_max_wait_ms() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     let mut request = fetch_request(COMMITTED, &[("t-0", 0), ("t-1", 0)]);
@@ -125,11 +132,11 @@ fn a_fetch_that_sees_nothing_is_answered_at_its_deadline() {
     assert!(seen.iter().all(|part| part.code == 0 && part.records.is_empty()));
     request.min_bytes = 0;
     let id = bench.send(12, Request::Fetch(request));
-    assert!(bench.take(id).is_some(), "no bytes wanted, none awaited");
+    assert!(bench.take(id).is_some(), "min_bytes=0 completes immediately");
 }
 
 #[test]
-fn a_fetch_waits_for_its_fewest_bytes_over_all_partitions() {
+fn min_bytes_is_summed_over_all_partitions() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     bench.plain("t-0", 1);
@@ -146,7 +153,7 @@ fn a_fetch_waits_for_its_fewest_bytes_over_all_partitions() {
 }
 
 #[test]
-fn a_fetch_with_little_room_still_makes_progress() {
+fn fetch_with_small_limits_returns_at_least_one_batch() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     for to in ["t-0", "t-1"] {
@@ -175,7 +182,7 @@ fn a_fetch_with_little_room_still_makes_progress() {
 }
 
 #[test]
-fn one_failing_partition_does_not_hold_up_or_spoil_the_others() {
+fn partition_error_does_not_affect_other_partitions_of_a_fetch() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     bench.plain("t-0", 2);
@@ -185,21 +192,21 @@ fn one_failing_partition_does_not_hold_up_or_spoil_the_others() {
     request.min_bytes = 1 << 20;
     let id = bench.send(12, Request::Fetch(request.clone()));
     bench.pass_ms(59_000);
-    assert!(bench.take(id).is_none(), "what is unknown from the start hurries nobody");
+    assert!(bench.take(id).is_none(), "an unknown partition does not complete the fetch early");
     let seen = fetched(bench.await_answer(id));
     assert_eq!([seen[0].code, seen[1].code, seen[2].code], [3, 0, 3]);
-    assert_eq!(seen[1].records, [0, 1], "the batch that holds the offset");
+    assert_eq!(seen[1].records, [0, 1], "the batch that contains the offset");
     bench.topic("u", 1);
     request.topics[2].topic = super::verbs::text("u");
     request.topics[2].partitions[0].partition = 0;
     request.topics[2].partitions[0].fetch_offset = 99;
     let id = bench.send(12, Request::Fetch(request));
-    let seen = fetched(bench.take(id).expect("an error of the log is answered at once"));
+    let seen = fetched(bench.take(id).expect("a log error completes the fetch immediately"));
     assert_eq!([seen[0].code, seen[1].code, seen[2].code], [3, 0, 1]);
 }
 
 #[test]
-fn a_closed_connections_fetch_is_forgotten() {
+fn delayed_fetch_is_dropped_when_its_connection_closes() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let mut request = fetch_request(COMMITTED, &[("t-0", 0)]);
@@ -212,7 +219,7 @@ fn a_closed_connections_fetch_is_forgotten() {
 }
 
 #[test]
-fn what_is_not_on_disk_yet_is_not_seen() {
+fn unpersisted_records_are_not_visible() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     bench.plain("t-0", 1);
@@ -228,7 +235,7 @@ fn what_is_not_on_disk_yet_is_not_seen() {
 }
 
 #[test]
-fn the_largest_timestamp_is_found_wherever_it_is() {
+fn max_timestamp_lookup_handles_out_of_order_timestamps() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let nobody = super::verbs::Who::NOBODY;
@@ -247,10 +254,10 @@ fn the_largest_timestamp_is_found_wherever_it_is() {
 }
 
 #[test]
-fn a_look_up_by_time_names_no_record_that_was_deleted() {
+fn timestamp_lookup_skips_deleted_records() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
-    // Two batches of three, the oldest of which has the latest time.
+    // Two batches of three records. The first batch has the larger timestamp.
     for at in [300, 200] {
         let mut builder = BatchBuilder::new(at);
         (0..3).for_each(|_| builder.push(None, Some(b"v"), &[]));
@@ -266,7 +273,7 @@ fn a_look_up_by_time_names_no_record_that_was_deleted() {
 }
 
 #[test]
-fn where_nothing_is_answered_no_aborted_transaction_is_listed() {
+fn empty_fetch_lists_no_aborted_transactions() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let (p, q) = (bench.init("a").unwrap(), bench.init("b").unwrap());
@@ -281,7 +288,7 @@ fn where_nothing_is_answered_no_aborted_transaction_is_listed() {
 }
 
 #[test]
-fn one_connections_requests_are_all_answered_while_a_fetch_of_it_waits() {
+fn delayed_fetch_does_not_block_other_requests_on_its_connection() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let mut request = fetch_request(COMMITTED, &[("t-0", 0)]);
@@ -291,7 +298,7 @@ fn one_connections_requests_are_all_answered_while_a_fetch_of_it_waits() {
     bench.write_as(TV2, "a", "t-0", p, 0, 1).unwrap();
     assert!(bench.take(fetch).is_none());
     bench.end(5, "a", p, ABORT).unwrap();
-    let seen = fetched(bench.take(fetch).expect("the marker wakes it"));
+    let seen = fetched(bench.take(fetch).expect("the marker completes the fetch"));
     assert_eq!((seen[0].visible.len(), seen[0].lso), (0, 2));
     assert_eq!(seen[0].aborted, Some([(p.0, 0)].into()));
 }

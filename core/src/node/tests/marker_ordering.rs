@@ -1,11 +1,11 @@
-//! WriteTxnMarkers of coordinators and of an operator: which markers a partition takes.
+//! Tests which WriteTxnMarkers requests a partition accepts, from coordinators and from operators.
 
 use super::looks::COMMITTED;
 use super::verbs::{ABORT, CLASSIC, COMMIT, TV2, Who};
 use crate::node::testing::Bench;
 
 #[test]
-fn a_late_marker_does_not_end_the_next_transaction() {
+fn late_marker_does_not_end_the_next_transaction() {
     for count in [1, 3] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -31,7 +31,7 @@ fn a_late_marker_does_not_end_the_next_transaction() {
 }
 
 #[test]
-fn the_legacy_rule_still_takes_a_marker_of_the_current_epoch() {
+fn v1_marker_with_the_current_epoch_is_accepted() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -44,12 +44,12 @@ fn the_legacy_rule_still_takes_a_marker_of_the_current_epoch() {
     assert_eq!(bench.end(5, "a", p1, ABORT), Ok(p.epoch(2)));
     let seen = bench.fetch(COMMITTED, "t-0", 0);
     assert_eq!(seen.marker_offsets(), [3, 7, 8]);
-    assert_eq!(seen.aborted, Some([].into()), "the abort is of nothing");
+    assert_eq!(seen.aborted, Some([].into()), "the abort marker has no open transaction to abort");
     assert_eq!(seen.visible, [0, 1, 2, 4, 5, 6]);
 }
 
 #[test]
-fn a_marker_of_an_older_epoch_is_refused() {
+fn marker_with_an_older_producer_epoch_is_rejected() {
     for version in [1, 2] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -62,7 +62,7 @@ fn a_marker_of_an_older_epoch_is_refused() {
 }
 
 #[test]
-fn a_repeated_marker_is_taken_and_changes_nothing() {
+fn duplicate_marker_is_accepted_and_has_no_effect() {
     for crash in [false, true] {
         for decision in [COMMIT, ABORT] {
             let mut bench = Bench::open();
@@ -89,7 +89,7 @@ fn a_repeated_marker_is_taken_and_changes_nothing() {
 }
 
 #[test]
-fn a_marker_of_an_older_coordinator_is_fenced() {
+fn marker_with_an_older_coordinator_epoch_is_fenced() {
     for version in [1, 2] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -107,7 +107,7 @@ fn a_marker_of_an_older_coordinator_is_fenced() {
 }
 
 #[test]
-fn a_marker_for_a_partition_that_is_not_there_is_refused() {
+fn marker_for_an_unknown_partition_is_rejected() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -119,7 +119,7 @@ fn a_marker_for_a_partition_that_is_not_there_is_refused() {
 }
 
 #[test]
-fn a_marker_of_nobody_is_an_error_and_is_not_written() {
+fn marker_with_a_negative_producer_id_or_epoch_is_rejected() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -133,7 +133,7 @@ fn a_marker_of_nobody_is_an_error_and_is_not_written() {
 }
 
 #[test]
-fn markers_alone_open_no_transaction_and_list_no_abort() {
+fn marker_without_records_adds_no_open_or_aborted_transaction() {
     for decision in [ABORT, COMMIT] {
         for crash in [false, true] {
             let mut bench = Bench::open();
@@ -158,7 +158,7 @@ fn markers_alone_open_no_transaction_and_list_no_abort() {
 }
 
 #[test]
-fn a_control_record_is_what_clients_read() {
+fn marker_is_encoded_as_a_kafka_control_record() {
     for (decision, kind) in [(COMMIT, 1), (ABORT, 0)] {
         let mut bench = Bench::open();
         bench.topic("t", 1);

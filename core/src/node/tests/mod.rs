@@ -1,4 +1,4 @@
-//! Whole requests on files in memory: the public reports by kind, a file each.
+//! Request-level tests on in-memory files. Most modules cover one category of public bug reports.
 
 mod aborted_read;
 mod cluster;
@@ -58,14 +58,14 @@ fn create(name: &'static str) -> Request {
 }
 
 #[test]
-fn a_new_directory_is_served() {
+fn node_becomes_ready_on_an_empty_directory() {
     let bench = Bench::start();
     assert_eq!(bench.faults, [""; 0]);
     assert!(bench.ready);
 }
 
 #[test]
-fn a_topic_is_there_after_a_crash_and_after_a_clean_stop() {
+fn topic_survives_a_crash_and_a_clean_stop() {
     let mut bench = Bench::start();
     let Response::CreateTopics(created) = bench.ask(7, create("t")) else { panic!() };
     assert_eq!(created.topics[0].error_code, 0, "{created:?}");
@@ -81,7 +81,7 @@ fn a_topic_is_there_after_a_crash_and_after_a_clean_stop() {
 }
 
 #[test]
-fn a_producer_id_is_given_once_in_all_lives() {
+fn producer_ids_are_not_reused_after_crashes() {
     let mut seen = alloc::vec::Vec::new();
     let mut bench = Bench::start();
     for _ in 0..3 {
@@ -99,7 +99,7 @@ fn a_producer_id_is_given_once_in_all_lives() {
 }
 
 #[test]
-fn a_damaged_metadata_log_is_not_a_new_directory() {
+fn corrupt_metadata_log_is_not_treated_as_an_empty_directory() {
     let mut bench = Bench::start();
     bench.ask(7, create("t"));
     bench.input(Input::Stop);
@@ -107,11 +107,11 @@ fn a_damaged_metadata_log_is_not_a_new_directory() {
     let mut bench = bench.crash();
     bench.pass_ms(60_000);
     assert!(!bench.ready && !bench.faults.is_empty(), "{:?}", bench.faults);
-    assert!(bench.files.has_folder("t-0"), "its topics are no strays");
+    assert!(bench.files.has_folder("t-0"), "topic directories must not be deleted as strays");
 }
 
 #[test]
-fn a_damaged_log_is_not_made_anew() {
+fn corrupt_transaction_log_is_not_recreated() {
     let mut bench = Bench::start();
     bench.ask(7, create("t"));
     let request = Request::InitProducerId(InitProducerIdRequestData {
@@ -135,17 +135,20 @@ fn a_damaged_log_is_not_made_anew() {
     let log = (0..2)
         .map(|index| alloc::format!("__transaction_state-{index}/00000000000000000000.log"))
         .find(|path| bench.files.length(path) > 0)
-        .expect("one of them holds the id");
+        .expect("one partition contains the transactional id");
     bench.files.cut(&log);
     let mut bench = bench.crash();
     bench.pass_ms(60_000);
     assert!(!bench.faults.is_empty());
     let Response::InitProducerId(again) = bench.ask(4, request) else { panic!() };
-    assert_ne!(again.error_code, 0, "an id that may exist is not given a new producer");
+    assert_ne!(
+        again.error_code, 0,
+        "a transactional id that may exist must not get a new producer id"
+    );
 }
 
 #[test]
-fn a_first_boot_on_a_full_disk_makes_the_metadata_log_once_there_is_room() {
+fn first_start_on_a_full_disk_retries_creating_the_metadata_log() {
     let mut bench =
         Bench::on_files(|files| files.fail(Failing::Journal, FileError::NoSpace, Some(1)));
     assert!(!bench.ready);
@@ -155,5 +158,8 @@ fn a_first_boot_on_a_full_disk_makes_the_metadata_log_once_there_is_room() {
     assert_eq!(created.topics[0].error_code, 0);
     let bench = bench.crash();
     assert!(bench.ready, "{:?}", bench.faults);
-    assert!(bench.node.broker.meta.topic("t").is_some(), "an acknowledged topic is there");
+    assert!(
+        bench.node.broker.meta.topic("t").is_some(),
+        "an acknowledged topic survives the crash"
+    );
 }

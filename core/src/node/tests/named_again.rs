@@ -1,5 +1,5 @@
-//! Requests that name a partition twice, or topics without any: what Kafka makes a map of is told
-//! once, as it was named last.
+//! Tests requests that list a partition twice, or a topic without partitions. Where Kafka collects
+//! the entries into a map, the last entry wins and the response has one entry.
 
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -39,7 +39,7 @@ fn one_node() -> Bench {
 }
 
 #[test]
-fn a_fetch_reads_a_partition_once_from_where_it_was_named_last() {
+fn fetch_uses_the_last_entry_of_a_duplicate_partition() {
     let mut bench = one_node();
     let mut request = fetch_request(UNCOMMITTED, &[("t-0", 9), ("t-1", 0), ("t-0", 3)]);
     request.topics.push(Default::default());
@@ -49,7 +49,7 @@ fn a_fetch_reads_a_partition_once_from_where_it_was_named_last() {
 }
 
 #[test]
-fn the_offsets_of_a_partition_that_is_named_twice_are_refused_once() {
+fn list_offsets_rejects_a_duplicate_partition_once() {
     let mut bench = one_node();
     let part = |partition_index| ListOffsetsPartition {
         partition_index,
@@ -69,7 +69,7 @@ fn the_offsets_of_a_partition_that_is_named_twice_are_refused_once() {
         ..Default::default()
     };
     let Response::ListOffsets(answer) = bench.ask(9, Request::ListOffsets(request)) else {
-        panic!("another answer")
+        panic!("expected a ListOffsets response")
     };
     let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
     let told: Vec<_> = parts.map(|one| (one.partition_index, one.error_code)).collect();
@@ -77,7 +77,7 @@ fn the_offsets_of_a_partition_that_is_named_twice_are_refused_once() {
 }
 
 #[test]
-fn records_are_deleted_up_to_the_offset_that_was_named_last() {
+fn delete_records_uses_the_last_entry_of_a_duplicate_partition() {
     let mut bench = one_node();
     let to = |offset| DeleteRecordsPartition { partition_index: 0, offset, ..Default::default() };
     let topic = |name, partitions| DeleteRecordsTopic {
@@ -91,7 +91,7 @@ fn records_are_deleted_up_to_the_offset_that_was_named_last() {
         ..Default::default()
     };
     let Response::DeleteRecords(answer) = bench.ask(2, Request::DeleteRecords(request)) else {
-        panic!("another answer")
+        panic!("expected a DeleteRecords response")
     };
     let [topic] = &answer.topics[..] else { panic!("{answer:?}") };
     let [part] = &topic.partitions[..] else { panic!("{answer:?}") };
@@ -100,27 +100,29 @@ fn records_are_deleted_up_to_the_offset_that_was_named_last() {
 }
 
 #[test]
-fn a_partition_that_cannot_be_added_to_a_transaction_is_told_once() {
+fn add_partitions_to_txn_reports_a_duplicate_unknown_partition_once() {
     let mut bench = one_node();
     let p = bench.init("a").unwrap();
     let codes = added(bench.ask(3, add("a", p, &["t-0", "t-1", "t-0"])));
-    assert_eq!(codes, [0, 0, 0], "the coordinator's word is told of all that was asked for");
+    assert_eq!(codes, [0, 0, 0], "the coordinator's result is repeated for every requested entry");
     assert_eq!(added(bench.ask(3, add("a", p, &["t-9", "t-9"]))), [3]);
 }
 
 #[test]
-fn a_topic_is_described_created_and_extended_once() {
+fn duplicate_topic_gets_one_response_entry() {
     let mut bench = one_node();
     let asked = || MetadataRequestTopic { name: Some(text("t")), ..Default::default() };
     let topics = Some(vec![asked(), asked()]);
     let request = Request::Metadata(MetadataRequestData { topics, ..Default::default() });
-    let Response::Metadata(answer) = bench.ask(9, request) else { panic!("another answer") };
+    let Response::Metadata(answer) = bench.ask(9, request) else {
+        panic!("expected a Metadata response")
+    };
     assert_eq!(answer.topics.len(), 1);
 
     let Request::CreateTopics(mut request) = create_topics("new", 1, &[]) else { panic!() };
     request.topics.push(request.topics[0].clone());
     let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
-        panic!("another answer")
+        panic!("expected a CreateTopics response")
     };
     let codes: Vec<_> = answer.topics.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [ErrorCode::InvalidRequest.code()]);
@@ -133,19 +135,19 @@ fn a_topic_is_described_created_and_extended_once() {
     };
     let Response::CreatePartitions(answer) = bench.ask(3, Request::CreatePartitions(request))
     else {
-        panic!("another answer")
+        panic!("expected a CreatePartitions response")
     };
     let codes: Vec<_> = answer.results.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [ErrorCode::InvalidRequest.code()]);
 }
 
 #[test]
-fn a_request_for_too_many_partitions_is_refused_whatever_else_is_wrong_with_it() {
+fn partition_limit_error_takes_precedence_over_other_errors() {
     let mut bench = one_node();
     let too_many = ErrorCode::PolicyViolation.code();
     let Request::CreateTopics(request) = create_topics("t", 10_001, &[]) else { panic!() };
     let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
-        panic!("another answer")
+        panic!("expected a CreateTopics response")
     };
     assert_eq!(answer.topics[0].error_code, too_many);
     let wish =
@@ -157,14 +159,14 @@ fn a_request_for_too_many_partitions_is_refused_whatever_else_is_wrong_with_it()
     };
     let Response::CreatePartitions(answer) = bench.ask(3, Request::CreatePartitions(request))
     else {
-        panic!("another answer")
+        panic!("expected a CreatePartitions response")
     };
     let codes: Vec<_> = answer.results.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [too_many; 2]);
 }
 
 #[test]
-fn two_markers_of_a_producer_for_one_partition_share_a_word() {
+fn duplicate_markers_get_one_response_entry() {
     let mut bench = one_node();
     let marker = |topic| WritableTxnMarker {
         producer_id: 7,
@@ -179,7 +181,7 @@ fn two_markers_of_a_producer_for_one_partition_share_a_word() {
     let markers = vec![marker("t"), marker("t"), for_nothing];
     let request = WriteTxnMarkersRequestData { markers, ..Default::default() };
     let Response::WriteTxnMarkers(answer) = bench.ask(1, Request::WriteTxnMarkers(request)) else {
-        panic!("another answer")
+        panic!("expected a WriteTxnMarkers response")
     };
     let [marker] = &answer.markers[..] else { panic!("{answer:?}") };
     let codes: Vec<_> = marker.topics[0].partitions.iter().map(|one| one.error_code).collect();
@@ -187,7 +189,7 @@ fn two_markers_of_a_producer_for_one_partition_share_a_word() {
 }
 
 #[test]
-fn a_topic_without_partitions_is_told_where_it_is_unknown_only() {
+fn topic_without_partitions_is_returned_only_if_unknown() {
     let mut bench = one_node();
     let topic = |name| OffsetCommitRequestTopic { name: text(name), ..Default::default() };
     let request = OffsetCommitRequestData {
@@ -196,7 +198,7 @@ fn a_topic_without_partitions_is_told_where_it_is_unknown_only() {
         ..Default::default()
     };
     let Response::OffsetCommit(answer) = bench.ask(8, Request::OffsetCommit(request)) else {
-        panic!("another answer")
+        panic!("expected an OffsetCommit response")
     };
     let told: Vec<String> = answer.topics.iter().map(|one| one.name.as_str().to_string()).collect();
     assert_eq!(told, ["nope"]);
@@ -212,12 +214,14 @@ fn a_topic_without_partitions_is_told_where_it_is_unknown_only() {
         timeout_ms: 1_000,
         topics: vec![topic("t"), topic("nope")],
     });
-    let Response::Produce(answer) = bench.ask(9, request) else { panic!("another answer") };
+    let Response::Produce(answer) = bench.ask(9, request) else {
+        panic!("expected a Produce response")
+    };
     assert_eq!(answer.responses.len(), 0);
 }
 
 #[test]
-fn the_quorum_is_told_to_who_asks_for_its_partition_alone() {
+fn describe_quorum_accepts_only_the_single_metadata_partition() {
     let mut bench = one_node();
     let mut codes = |topic: &str, indexes: &[i32]| -> Vec<i16> {
         let part =
@@ -230,7 +234,7 @@ fn the_quorum_is_told_to_who_asks_for_its_partition_alone() {
         let request = DescribeQuorumRequestData { topics: vec![topic], ..Default::default() };
         let Response::DescribeQuorum(answer) = bench.ask(2, Request::DescribeQuorum(request))
         else {
-            panic!("another answer")
+            panic!("expected a DescribeQuorum response")
         };
         answer.topics[0].partitions.iter().map(|one| one.error_code).collect()
     };
@@ -241,13 +245,13 @@ fn the_quorum_is_told_to_who_asks_for_its_partition_alone() {
 }
 
 #[test]
-fn a_change_that_is_given_no_time_is_not_made() {
+fn create_topics_with_a_non_positive_timeout_creates_nothing() {
     let mut bench = one_node();
     for timeout_ms in [0, -1] {
         let Request::CreateTopics(request) = create_topics("new", 1, &[]) else { panic!() };
         let request = CreateTopicsRequestData { timeout_ms, ..request };
         let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
-            panic!("another answer")
+            panic!("expected a CreateTopics response")
         };
         assert_eq!(answer.topics[0].error_code, ErrorCode::RequestTimedOut.code());
         assert!(bench.node.broker.meta.topic("new").is_none());
@@ -255,12 +259,12 @@ fn a_change_that_is_given_no_time_is_not_made() {
 }
 
 #[test]
-fn a_topic_that_is_only_validated_is_told_with_an_id_of_no_topic() {
+fn validate_only_create_topics_returns_an_unused_topic_id() {
     let mut bench = one_node();
     let Request::CreateTopics(request) = create_topics("new", 1, &[]) else { panic!() };
     let request = CreateTopicsRequestData { validate_only: true, ..request };
     let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
-        panic!("another answer")
+        panic!("expected a CreateTopics response")
     };
     let id = TopicId::from(answer.topics[0].topic_id);
     assert!(answer.topics[0].error_code == 0 && !id.is_zero());

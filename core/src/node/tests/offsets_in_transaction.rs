@@ -1,4 +1,4 @@
-//! Offsets that are committed with a transaction.
+//! Tests offsets that are committed in a transaction.
 
 use super::verbs::{
     ABORT, CLASSIC, COMMIT, OLD, TV2, Who, end, ended, find_coordinator, txn_offset, txn_offsets,
@@ -17,7 +17,7 @@ fn with_group_at_4(change: impl FnOnce(&mut crate::config::BrokerConfig)) -> Ben
 }
 
 #[test]
-fn the_first_offsets_of_a_cluster_may_be_added_before_their_topic_is_there() {
+fn add_offsets_to_txn_works_before_the_offsets_topic_exists() {
     let mut bench = Bench::with(|_| {});
     bench.ask(4, find_coordinator("a", 1));
     bench.topic("in", 1);
@@ -30,7 +30,7 @@ fn the_first_offsets_of_a_cluster_may_be_added_before_their_topic_is_there() {
 }
 
 #[test]
-fn staged_offsets_are_unstable_until_the_transaction_ends() {
+fn pending_offsets_are_unstable_until_the_transaction_ends() {
     for flavour in [OLD, CLASSIC, TV2] {
         for (decision, after) in [(COMMIT, 10), (ABORT, 4)] {
             for crash in [false, true] {
@@ -54,7 +54,7 @@ fn staged_offsets_are_unstable_until_the_transaction_ends() {
 }
 
 #[test]
-fn a_dead_producers_offsets_are_let_go_in_bounded_time() {
+fn pending_offsets_are_aborted_when_the_transaction_times_out() {
     for flavour in [CLASSIC, TV2] {
         for crash_at_ms in [None, Some(0), Some(500), Some(2_000)] {
             let mut bench = with_group_at_4(|config| {
@@ -65,7 +65,7 @@ fn a_dead_producers_offsets_are_let_go_in_bounded_time() {
             bench.write_as(flavour, "a", "t-0", p, 0, 1).unwrap();
             assert_eq!(bench.group_offset("g", "in-0", true), Err(88));
             if let Some(ms) = crash_at_ms {
-                // The clock goes on while the broker is down.
+                // Time passes while the broker is down.
                 bench.now.wall_ms += i64::from(ms);
                 bench = bench.crash();
             }
@@ -79,7 +79,7 @@ fn a_dead_producers_offsets_are_let_go_in_bounded_time() {
 }
 
 #[test]
-fn the_last_of_several_staged_offsets_counts_and_nothing_need_be_produced() {
+fn last_pending_offset_wins_in_an_offsets_only_transaction() {
     for flavour in [OLD, CLASSIC, TV2] {
         let mut bench = with_group_at_4(|_| {});
         let p = bench.init("a").unwrap();
@@ -94,12 +94,16 @@ fn the_last_of_several_staged_offsets_counts_and_nothing_need_be_produced() {
         assert_eq!(bench.group_offset("other", "in-0", true), Ok(3));
         bench.write_as(flavour, "a", "t-0", p, 0, 1).unwrap();
         bench.end(flavour.end, "a", p, COMMIT).unwrap();
-        assert_eq!(bench.group_offset("g", "in-0", true), Ok(6), "not staged again");
+        assert_eq!(
+            bench.group_offset("g", "in-0", true),
+            Ok(6),
+            "the second transaction has no pending offset"
+        );
     }
 }
 
 #[test]
-fn stale_and_foreign_offset_commits_are_refused() {
+fn txn_offset_commit_rejects_stale_epochs_and_unknown_partitions() {
     let mut bench = with_group_at_4(|_| {});
     let p = bench.init("a").unwrap();
     let p1 = bench.init("a").unwrap();
@@ -112,14 +116,14 @@ fn stale_and_foreign_offset_commits_are_refused() {
     }
     bench.end(4, "a", p1, COMMIT).unwrap();
     for version in [0, 1, 2, 3] {
-        assert_eq!(bench.txn_offset(version, "a", p1, "g", "in-0", 9), 48, "after the end");
+        assert_eq!(bench.txn_offset(version, "a", p1, "g", "in-0", 9), 48, "after EndTxn");
     }
     assert_eq!(bench.txn_offset(4, "a", p1, "g", "in-0", 9), 120);
     assert_eq!(bench.group_offset("g", "in-0", true), Ok(4));
 }
 
 #[test]
-fn a_refused_offset_commit_stages_nothing() {
+fn rejected_txn_offset_commit_leaves_no_pending_offset() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = with_group_at_4(|_| {});
         let p = bench.init("a").unwrap();
@@ -137,7 +141,7 @@ fn a_refused_offset_commit_stages_nothing() {
 }
 
 #[test]
-fn a_transaction_that_only_refused_offsets_still_ends() {
+fn transaction_with_only_rejected_offsets_can_end() {
     for flavour in [CLASSIC, TV2] {
         for decision in [COMMIT, ABORT] {
             let mut bench = with_group_at_4(|_| {});
@@ -154,7 +158,7 @@ fn a_transaction_that_only_refused_offsets_still_ends() {
 }
 
 #[test]
-fn the_next_transaction_is_admitted_when_the_last_ones_offsets_are_in_place() {
+fn next_transaction_starts_after_the_previous_offsets_are_committed() {
     for flavour in [CLASSIC, TV2] {
         for (decision, last) in [(COMMIT, 20), (ABORT, 10)] {
             let mut bench = with_group_at_4(|_| {});
@@ -167,7 +171,7 @@ fn the_next_transaction_is_admitted_when_the_last_ones_offsets_are_in_place() {
                 Who::NOBODY => p,
                 who => who,
             };
-            // The markers wait for the disk; the decision does not any more.
+            // The decision is persisted, but the markers may still be waiting for the disk.
             while bench.stage(flavour, "a", p1, "g", "in-0", 20) != 0 {
                 bench.pass_ms(20);
             }
@@ -180,7 +184,7 @@ fn the_next_transaction_is_admitted_when_the_last_ones_offsets_are_in_place() {
 }
 
 #[test]
-fn many_rounds_of_offsets_right_behind_each_other_are_all_exact() {
+fn back_to_back_transactions_commit_the_correct_offsets() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = with_group_at_4(|_| {});
         let mut p = bench.init("a").unwrap();
@@ -206,7 +210,7 @@ fn many_rounds_of_offsets_right_behind_each_other_are_all_exact() {
 }
 
 #[test]
-fn a_new_instance_lets_the_old_ones_offsets_go() {
+fn new_producer_instance_aborts_the_pending_offsets() {
     let mut bench = with_group_at_4(|_| {});
     let p = bench.init("a").unwrap();
     assert_eq!(bench.stage(TV2, "a", p, "g", "in-0", 10), 0);

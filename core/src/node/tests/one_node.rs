@@ -1,5 +1,5 @@
-//! What a cluster of one node, without authorizer, quotas and credentials, answers to admin tools.
-//! The codes are those that Apache Kafka 4.4.0 gave to the same calls.
+//! Tests the admin APIs on a standalone node with no authorizer, quotas or credentials. The
+//! expected error codes are those that Apache Kafka 4.4.0 returned for the same requests.
 
 use alloc::boxed::Box;
 use alloc::vec;
@@ -31,7 +31,7 @@ use crate::node::testing::Bench;
 use crate::wire::{Request, Response};
 
 #[test]
-fn no_election_is_ever_needed() {
+fn elect_leaders_returns_election_not_needed() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let asked = |topic: &str, id| TopicPartitions {
@@ -43,7 +43,7 @@ fn no_election_is_ever_needed() {
         let data =
             ElectLeadersRequestData { election_type, topic_partitions, ..Default::default() };
         let Response::ElectLeaders(answer) = bench.ask(2, Request::ElectLeaders(data)) else {
-            panic!("another answer")
+            panic!("expected an ElectLeaders response")
         };
         let results = answer.replica_election_results;
         let codes: Vec<i16> = results
@@ -65,7 +65,7 @@ fn no_election_is_ever_needed() {
 }
 
 #[test]
-fn a_partition_can_only_be_assigned_to_the_one_node() {
+fn reassignment_accepts_only_the_single_broker() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let mut reassign = |topic: &str, partition_index, replicas: Option<&[i32]>| {
@@ -80,7 +80,7 @@ fn a_partition_can_only_be_assigned_to_the_one_node() {
             AlterPartitionReassignmentsRequestData { topics: vec![topic], ..Default::default() };
         let request = Request::AlterPartitionReassignments(data);
         let Response::AlterPartitionReassignments(answer) = bench.ask(1, request) else {
-            panic!("another answer")
+            panic!("expected an AlterPartitionReassignments response")
         };
         answer.responses[0].partitions[0].error_code
     };
@@ -96,7 +96,7 @@ fn a_partition_can_only_be_assigned_to_the_one_node() {
 }
 
 #[test]
-fn topics_are_described_in_pages_by_name() {
+fn describe_topic_partitions_paginates_by_topic_name() {
     let mut bench = Bench::start();
     for (name, partitions) in [("c", 1), ("a", 3), ("b", 2)] {
         bench.topic(name, partitions);
@@ -115,7 +115,7 @@ fn topics_are_described_in_pages_by_name() {
         };
         let request = Request::DescribeTopicPartitions(data);
         let Response::DescribeTopicPartitions(answer) = bench.ask(0, request) else {
-            panic!("another answer")
+            panic!("expected a DescribeTopicPartitions response")
         };
         shown(&answer)
     };
@@ -130,7 +130,11 @@ fn topics_are_described_in_pages_by_name() {
     assert_eq!(page(&[], 100, Some(("b", 1))), (rest, None));
     let asked = vec![(name("c"), 0, 1), (name("x"), unknown, 0)];
     assert_eq!(page(&["x", "c", "c"], 100, None), (asked, None));
-    assert_eq!(page(&[], 100, Some(("a", 99))).0[0], (name("a"), 0, 0), "beyond its end");
+    assert_eq!(
+        page(&[], 100, Some(("a", 99))).0[0],
+        (name("a"), 0, 0),
+        "a cursor past the last partition"
+    );
     assert_eq!(
         page(&["a"], 100, Some(("a", -1))).0,
         [(name("a"), ErrorCode::InvalidRequest.code(), 0)]
@@ -150,7 +154,7 @@ fn shown(answer: &DescribeTopicPartitionsResponseData) -> Page {
 }
 
 #[test]
-fn a_leader_epoch_ends_where_the_next_one_began() {
+fn leader_epoch_ends_where_the_next_epoch_starts() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     bench.plain("t-0", 3);
@@ -171,7 +175,7 @@ fn a_leader_epoch_ends_where_the_next_one_began() {
         let data = OffsetForLeaderEpochRequestData { topics: vec![topic], ..Default::default() };
         let request = Request::OffsetForLeaderEpoch(data);
         let Response::OffsetForLeaderEpoch(answer) = bench.ask(4, request) else {
-            panic!("another answer")
+            panic!("expected an OffsetForLeaderEpoch response")
         };
         let part = &answer.topics[0].partitions[0];
         (part.error_code, part.leader_epoch, part.end_offset)
@@ -185,7 +189,7 @@ fn a_leader_epoch_ends_where_the_next_one_began() {
 }
 
 #[test]
-fn the_node_is_the_quorum() {
+fn describe_quorum_reports_the_node_as_the_only_voter() {
     let mut bench = Bench::open();
     let mut describe = |topic: &str, partition_index| {
         let partition =
@@ -197,7 +201,7 @@ fn the_node_is_the_quorum() {
         };
         let data = DescribeQuorumRequestData { topics: vec![topic], ..Default::default() };
         let Response::DescribeQuorum(answer) = bench.ask(2, Request::DescribeQuorum(data)) else {
-            panic!("another answer")
+            panic!("expected a DescribeQuorum response")
         };
         let part = &answer.topics[0].partitions[0];
         (part.error_code, part.leader_id, part.current_voters.len(), answer.nodes.len())
@@ -209,7 +213,7 @@ fn the_node_is_the_quorum() {
 }
 
 #[test]
-fn security_is_disabled_and_nobody_has_quotas_or_credentials() {
+fn security_is_disabled_and_no_quotas_or_credentials_exist() {
     let mut bench = Bench::open();
     let request = Request::DescribeAcls(DescribeAclsRequestData::default());
     let Response::DescribeAcls(answer) = bench.ask(3, request) else { panic!() };
@@ -233,7 +237,7 @@ fn security_is_disabled_and_nobody_has_quotas_or_credentials() {
 }
 
 #[test]
-fn the_log_directory_tells_the_size_of_every_partition() {
+fn describe_log_dirs_reports_the_size_of_every_partition() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     bench.plain("t-1", 3);
@@ -241,16 +245,16 @@ fn the_log_directory_tells_the_size_of_every_partition() {
     assert_eq!(size, 0);
     let data = DescribeLogDirsRequestData { topics: None, ..Default::default() };
     let Response::DescribeLogDirs(answer) = bench.ask(5, Request::DescribeLogDirs(data)) else {
-        panic!("another answer")
+        panic!("expected a DescribeLogDirs response")
     };
-    let [dir] = &answer.results[..] else { panic!("one directory") };
+    let [dir] = &answer.results[..] else { panic!("expected one log directory") };
     let topic = dir.topics.iter().find(|topic| topic.name.as_str() == "t").unwrap();
     let sizes: Vec<i64> = topic.partitions.iter().map(|part| part.partition_size).collect();
     assert!(sizes[0] == 0 && sizes[1] > 0, "{sizes:?}");
 }
 
 #[test]
-fn what_has_settings_is_listed() {
+fn list_config_resources_filters_by_resource_type() {
     let mut bench = Bench::start();
     bench.topic("t", 1);
     let mut list = |version, resource_types: &[i8]| {
@@ -259,7 +263,7 @@ fn what_has_settings_is_listed() {
         let Response::ListConfigResources(answer) =
             bench.ask(version, Request::ListConfigResources(data))
         else {
-            panic!("another answer")
+            panic!("expected a ListConfigResources response")
         };
         let kinds = answer.config_resources.iter().map(|one| one.resource_type);
         (answer.error_code, kinds.collect::<Vec<_>>())
@@ -272,7 +276,7 @@ fn what_has_settings_is_listed() {
 }
 
 #[test]
-fn who_asks_is_told_what_may_be_done() {
+fn authorized_operations_are_returned_only_on_request() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     for (asked, topic, cluster) in [(true, 3_576, 8_096), (false, i32::MIN, i32::MIN)] {
@@ -285,7 +289,7 @@ fn who_asks_is_told_what_may_be_done() {
             ..Default::default()
         };
         let Response::Metadata(answer) = bench.ask(10, Request::Metadata(data)) else {
-            panic!("another answer")
+            panic!("expected a Metadata response")
         };
         let of_topics: Vec<i32> =
             answer.topics.iter().map(|topic| topic.topic_authorized_operations).collect();
@@ -297,7 +301,7 @@ fn who_asks_is_told_what_may_be_done() {
             ..Default::default()
         };
         let Response::DescribeCluster(answer) = bench.ask(1, Request::DescribeCluster(data)) else {
-            panic!("another answer")
+            panic!("expected a DescribeCluster response")
         };
         assert_eq!(answer.cluster_authorized_operations, cluster);
     }

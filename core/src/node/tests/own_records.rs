@@ -1,4 +1,5 @@
-//! What the broker writes for itself, and how much of it fits into its topics.
+//! Tests the records that the broker writes to its internal topics, and the size limits that apply
+//! to them.
 
 use alloc::vec::Vec;
 
@@ -15,7 +16,7 @@ use crate::wire::{Request, Response};
 
 const TOPIC: i8 = 2;
 
-/// Offsets expire after a minute, and are looked at every second.
+/// Starts a node whose offsets expire after a minute, with an expiry check every second.
 fn forgetful(change: impl FnOnce(&mut crate::config::BrokerConfig)) -> Bench {
     Bench::open_with(|config| {
         config.offsets_retention_minutes = 1;
@@ -42,20 +43,22 @@ impl Bench {
             ..Default::default()
         };
         let Response::OffsetCommit(answer) = self.ask(8, Request::OffsetCommit(request)) else {
-            panic!("another answer")
+            panic!("expected an OffsetCommit response")
         };
         answer.topics[0].partitions[0].error_code
     }
 
     fn groups(&mut self) -> usize {
         let request = Request::ListGroups(ListGroupsRequestData::default());
-        let Response::ListGroups(answer) = self.ask(4, request) else { panic!("another answer") };
+        let Response::ListGroups(answer) = self.ask(4, request) else {
+            panic!("expected a ListGroups response")
+        };
         answer.groups.len()
     }
 }
 
 #[test]
-fn offsets_that_expire_together_need_not_fit_into_one_batch() {
+fn offset_expiry_splits_tombstones_into_several_batches() {
     for of_topic in [false, true] {
         let mut bench = forgetful(|config| {
             config.message_max_bytes = if of_topic { 1_048_588 } else { 300 };
@@ -76,7 +79,7 @@ fn offsets_that_expire_together_need_not_fit_into_one_batch() {
 }
 
 #[test]
-fn offsets_of_a_deleted_topic_need_not_fit_into_one_batch() {
+fn topic_deletion_splits_offset_tombstones_into_several_batches() {
     let mut bench = forgetful(|config| config.message_max_bytes = 300);
     bench.topic("t", 1);
     bench.topic("u", 1);
@@ -94,7 +97,7 @@ fn offsets_of_a_deleted_topic_need_not_fit_into_one_batch() {
 }
 
 #[test]
-fn transactional_ids_that_expire_together_keep_to_their_topics_own_limit() {
+fn transactional_id_expiry_respects_the_topic_max_message_bytes() {
     let mut bench = Bench::open_with(|config| {
         config.transactional_id_expiration_ms = 10_000;
         config.transaction_remove_expired_transaction_cleanup_interval_ms = 1_000;
@@ -106,12 +109,12 @@ fn transactional_ids_that_expire_together_keep_to_their_topics_own_limit() {
     }
     bench.pass_ms(20_000);
     for n in 0..30 {
-        assert_eq!(bench.describe(&name("id", n)), Err(105), "it is forgotten");
+        assert_eq!(bench.describe(&name("id", n)), Err(105), "the id has expired");
     }
 }
 
 #[test]
-fn one_request_may_change_more_metadata_than_a_client_may_write_at_once() {
+fn metadata_change_may_exceed_the_client_batch_size_limit() {
     let mut bench = Bench::open_with(|config| config.verdict_journal_bytes = 16 << 20);
     let names: Vec<_> = (0..40).map(|n| name("topic", n)).collect();
     for name in &names {
@@ -121,25 +124,31 @@ fn one_request_may_change_more_metadata_than_a_client_may_write_at_once() {
     let change = [("leader.replication.throttled.replicas", 0, Some(nodes.as_str()))];
     let request = steps_for_each(TOPIC, &names, &change);
     let Response::IncrementalAlterConfigs(answer) = bench.ask(1, request) else {
-        panic!("another answer")
+        panic!("expected an IncrementalAlterConfigs response")
     };
-    assert!(answer.responses.iter().all(|one| one.error_code == 0), "1.4 MB of records");
+    assert!(
+        answer.responses.iter().all(|one| one.error_code == 0),
+        "1.4 MB of records are accepted"
+    );
     let many = alloc::vec!["1:1"; 80_000].join(",");
     let change = [("leader.replication.throttled.replicas", 0, Some(many.as_str()))];
     let Response::IncrementalAlterConfigs(answer) =
         bench.ask(1, steps_for_each(TOPIC, &names, &change))
     else {
-        panic!("another answer")
+        panic!("expected an IncrementalAlterConfigs response")
     };
     let code = crate::error::ErrorCode::PolicyViolation.code();
-    assert!(answer.responses.iter().all(|one| one.error_code == code), "12 MB are too many");
+    assert!(
+        answer.responses.iter().all(|one| one.error_code == code),
+        "12 MB of records are rejected"
+    );
     let mut bench = bench.crash();
     let again = [("retention.ms", 0, Some("5"))];
-    assert_eq!(bench.alter(TOPIC, &names[39], &again), 0, "the metadata was read");
+    assert_eq!(bench.alter(TOPIC, &names[39], &again), 0, "the metadata was recovered");
 }
 
 #[test]
-fn groups_and_transactions_are_found_when_the_settings_would_make_their_topics_otherwise() {
+fn coordinator_lookup_ignores_later_changes_to_partition_count_configs() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let ids: Vec<_> = (0..8).map(|n| name("id", n)).collect();

@@ -1,5 +1,5 @@
-//! The shapes of requests: version talk, batched adds, acks, levels of
-//! transaction.version.
+//! Tests protocol details: version negotiation, batched AddPartitionsToTxn, `acks`, and
+//! `transaction.version` levels.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use crate::wire::{
 };
 
 #[test]
-fn an_unknown_version_of_api_versions_is_told_the_range() {
+fn unsupported_api_versions_request_returns_the_supported_range() {
     let mut bench = Bench::start();
     let answer = bench.ask(0, Request::ApiVersionsUnsupported);
     let Response::ApiVersionsUnsupported(answer) = answer else { panic!("{answer:?}") };
@@ -26,7 +26,7 @@ fn an_unknown_version_of_api_versions_is_told_the_range() {
     let ranges: Vec<_> =
         answer.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
     assert_eq!(ranges, [(18, 0, 5)]);
-    // The connection goes on.
+    // The connection stays usable.
     assert!(matches!(versions(&mut bench, 3).error_code, 0));
 }
 
@@ -45,7 +45,7 @@ fn versions(
 }
 
 #[test]
-fn every_version_of_api_versions_lists_the_same_keys_and_the_true_level() {
+fn api_versions_lists_the_same_keys_and_the_finalized_level() {
     for level in [0, 1, 2] {
         let mut bench = Bench::with(|config| config.transaction_version = level);
         let keys = |bench: &mut Bench, version| {
@@ -69,7 +69,7 @@ fn every_version_of_api_versions_lists_the_same_keys_and_the_true_level() {
 }
 
 #[test]
-fn below_level_2_tv2_requests_are_refused_and_the_id_stays_usable() {
+fn tv2_requests_are_rejected_below_level_2_without_side_effects() {
     for level in [0, 1] {
         let mut bench = Bench::open_with(|config| config.transaction_version = level);
         bench.topic("t", 1);
@@ -93,7 +93,7 @@ fn below_level_2_tv2_requests_are_refused_and_the_id_stays_usable() {
 }
 
 #[test]
-fn one_bad_partition_spoils_the_others_and_adds_none() {
+fn add_partitions_to_txn_with_an_invalid_partition_adds_none() {
     for version in 0..=3 {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -115,7 +115,7 @@ fn one_bad_partition_spoils_the_others_and_adds_none() {
 }
 
 #[test]
-fn an_add_of_nothing_opens_a_transaction_of_nothing() {
+fn empty_add_partitions_to_txn_opens_an_empty_transaction() {
     for version in 0..=3 {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -126,13 +126,13 @@ fn an_add_of_nothing_opens_a_transaction_of_nothing() {
         assert_eq!(bench.state("a"), "CompleteCommit");
         assert_eq!(bench.ends("t-0"), (0, 0));
         bench.add(version, "a", p, &["t-0"]);
-        assert_eq!(bench.add(version, "a", p, &[]), [0_i16; 0], "an open one stays as it is");
+        assert_eq!(bench.add(version, "a", p, &[]), [0_i16; 0], "an open transaction is unchanged");
         assert_eq!(bench.describe("a").unwrap().2, ["t-0"]);
     }
 }
 
 #[test]
-fn brokers_add_and_verify_for_several_transactions_at_once() {
+fn batched_add_partitions_to_txn_adds_and_verifies_several_transactions() {
     for version in [4, 5] {
         let mut bench = Bench::open();
         bench.topic("t", 2);
@@ -160,7 +160,7 @@ fn brokers_add_and_verify_for_several_transactions_at_once() {
 }
 
 #[test]
-fn acks_decide_when_and_whether_a_produce_is_answered() {
+fn acks_determines_whether_produce_gets_a_response() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.idempotent();
@@ -184,7 +184,7 @@ fn acks_decide_when_and_whether_a_produce_is_answered() {
 }
 
 #[test]
-fn one_answer_for_several_partitions_each_with_its_own_word() {
+fn produce_response_has_an_error_code_per_partition() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     let p = bench.idempotent();
@@ -268,7 +268,7 @@ fn produce_and_offset_commit_by_topic_id() {
 }
 
 #[test]
-fn flavours_may_be_mixed_from_one_transaction_to_the_next_and_within_one() {
+fn protocol_versions_can_be_mixed_within_and_across_transactions() {
     for (first, second) in [(CLASSIC, TV2), (TV2, CLASSIC), (OLD, TV2)] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -298,7 +298,7 @@ fn flavours_may_be_mixed_from_one_transaction_to_the_next_and_within_one() {
 }
 
 #[test]
-fn a_bad_timeout_is_refused() {
+fn invalid_transaction_timeout_is_rejected() {
     let mut bench = Bench::open();
     for timeout_ms in [0, -1, 900_001, i32::MIN] {
         assert_eq!(bench.init_for("a", timeout_ms), Err(50), "{timeout_ms}");
@@ -309,14 +309,14 @@ fn a_bad_timeout_is_refused() {
 }
 
 #[test]
-fn half_a_producer_in_an_init_is_an_invalid_request() {
+fn init_producer_id_with_only_id_or_only_epoch_is_invalid() {
     let mut bench = Bench::open();
     let p = bench.init("a").unwrap();
     for who in [Who(p.0, -1), Who(-1, 0)] {
         assert_eq!(bench.init_as(5, "a", who), Err(42));
     }
     assert_eq!(bench.init_as(5, "a", p), Ok(p.next_epoch()));
-    assert_eq!(bench.init_as(5, "a", p), Ok(p.next_epoch()), "a repeat of one that was lost");
+    assert_eq!(bench.init_as(5, "a", p), Ok(p.next_epoch()), "a retry after a lost response");
     assert_eq!(bench.init_as(5, "a", Who(p.0 + 5, 0)), Err(90));
 }
 
@@ -347,9 +347,9 @@ fn transactions_are_listed_in_every_state() {
     assert_eq!(found, wanted.map(|(id, state)| (id.to_string(), state.to_string())));
 }
 
-/// The Java admin client names topics by id with an empty name beside it.
+/// The Java admin client requests a topic by id and sends an empty name with it.
 #[test]
-fn metadata_asked_by_id_does_not_look_at_the_names_and_creates_nothing() {
+fn metadata_by_topic_id_ignores_names_and_creates_no_topic() {
     use kacrab_protocol::generated::MetadataRequestData;
     use kacrab_protocol::generated::metadata_request::MetadataRequestTopic;
 

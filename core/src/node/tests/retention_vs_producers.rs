@@ -1,4 +1,4 @@
-//! Expiry, retention and DeleteRecords: what is forgotten, when, and what must not be.
+//! Tests how expiry, topic deletion and DeleteRecords affect producer and transaction state.
 
 use super::looks::{COMMITTED, UNCOMMITTED};
 use super::verbs::{
@@ -15,7 +15,7 @@ fn forgetful() -> Bench {
 }
 
 #[test]
-fn an_idle_producer_goes_on_where_it_stopped() {
+fn expired_producer_can_continue_with_its_next_sequence() {
     for crash in [false, true] {
         let mut bench = forgetful();
         bench.topic("t", 1);
@@ -26,7 +26,7 @@ fn an_idle_producer_goes_on_where_it_stopped() {
             bench = bench.crash();
             bench.pass_ms(1_000);
         }
-        assert_eq!(bench.producers("t-0").len(), 0, "forgotten, crash {crash}");
+        assert_eq!(bench.producers("t-0").len(), 0, "the producer has expired, crash {crash}");
         assert_eq!(bench.write("t-0", p, 5, 2), Ok(5));
         assert_eq!(bench.write("t-0", p, 5, 2), Ok(5));
         assert_eq!(bench.write("t-0", p, 9, 1), Err(45));
@@ -35,7 +35,7 @@ fn an_idle_producer_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn a_producer_with_an_open_transaction_is_not_forgotten() {
+fn producer_with_an_open_transaction_does_not_expire() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = forgetful();
         bench.topic("t", 1);
@@ -55,7 +55,7 @@ fn a_producer_with_an_open_transaction_is_not_forgotten() {
 }
 
 #[test]
-fn a_marker_counts_as_activity() {
+fn marker_resets_the_producer_expiration() {
     let mut bench = forgetful();
     bench.topic("t", 1);
     let p = bench.init("a").unwrap();
@@ -69,14 +69,18 @@ fn a_marker_counts_as_activity() {
 }
 
 #[test]
-fn a_forgotten_producer_does_not_come_back_with_a_start() {
+fn expired_producer_is_not_restored_by_a_restart() {
     let mut bench = forgetful();
     bench.topic("t", 1);
     let p = bench.idempotent();
     bench.write("t-0", p, 0, 3).unwrap();
     bench.pass_ms(3_000);
     let mut bench = bench.restart();
-    assert_eq!(bench.write("t-0", p, 7, 1), Ok(3), "unknown: any sequence, as before the start");
+    assert_eq!(
+        bench.write("t-0", p, 7, 1),
+        Ok(3),
+        "an unknown producer may use any sequence, as before the restart"
+    );
 }
 
 fn expiring() -> Bench {
@@ -87,7 +91,7 @@ fn expiring() -> Bench {
 }
 
 #[test]
-fn an_expired_transactional_id_is_unknown_and_begins_anew() {
+fn expired_transactional_id_is_unknown_and_gets_a_new_producer_id() {
     for crash in [false, true] {
         let mut bench = expiring();
         bench.topic("t", 1);
@@ -113,7 +117,10 @@ fn an_expired_transactional_id_is_unknown_and_begins_anew() {
         let again = bench.init("a").unwrap();
         assert!(again.0 != a.0 && again.1 == 0);
         let again = bench.init_as(5, "c", c).unwrap();
-        assert!(again.0 != c.0 && again.1 == 0, "also when it names its old one");
+        assert!(
+            again.0 != c.0 && again.1 == 0,
+            "also when the request contains the old producer id"
+        );
         assert_eq!(bench.state("b"), "Ongoing");
         assert!(bench.end_until(4, "b", b, COMMIT).is_ok());
     }
@@ -135,7 +142,7 @@ fn ten_thousand_ids_expire_in_several_batches() {
 }
 
 #[test]
-fn a_failed_expiry_leaves_no_id_stuck() {
+fn failed_expiry_write_leaves_no_transactional_id_stuck() {
     let mut bench = expiring();
     bench.topic("t", 1);
     let mut who = alloc::vec::Vec::new();
@@ -145,7 +152,7 @@ fn a_failed_expiry_leaves_no_id_stuck() {
     bench.files.fail(Failing::Journal, FileError::NoSpace, None);
     bench.pass_ms(5_000);
     bench.files.mend();
-    // The failed ones are as they were, or gone by a sweep that worked: never in between.
+    // Each id is either unchanged or removed by a later successful check, never in between.
     assert_eq!(bench.init("x7").map(|now| now.0), Ok(who[7].0));
     assert_eq!(bench.add(3, "x8", who[8], &["t-0"]), [0]);
     bench.pass_ms(1_500);
@@ -155,7 +162,7 @@ fn a_failed_expiry_leaves_no_id_stuck() {
 }
 
 #[test]
-fn an_id_whose_first_write_failed_expires_without_an_error() {
+fn id_whose_first_write_failed_expires_without_an_error() {
     let mut bench = expiring();
     bench.files.fail(Failing::Journal, FileError::NoSpace, None);
     assert!(bench.init("c").is_err());
@@ -170,7 +177,7 @@ fn an_id_whose_first_write_failed_expires_without_an_error() {
 }
 
 #[test]
-fn a_deleted_topic_does_not_hold_up_the_transaction_that_wrote_to_it() {
+fn transaction_completes_after_one_of_its_topics_is_deleted() {
     for flavour in [CLASSIC, TV2] {
         for decision in [COMMIT, ABORT] {
             for crash in [false, true] {
@@ -200,7 +207,8 @@ fn a_deleted_topic_does_not_hold_up_the_transaction_that_wrote_to_it() {
     }
 }
 
-/// What happens to the broker between the steps of [`a_recreated_topic_gets_no_marker`].
+/// The points at which the broker crashes in
+/// `recreated_topic_gets_no_marker_from_the_old_topics_transaction`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Between {
     Nothing,
@@ -210,7 +218,7 @@ enum Between {
 }
 
 #[test]
-fn a_recreated_topic_gets_no_marker_of_a_transaction_of_the_old_one() {
+fn recreated_topic_gets_no_marker_from_the_old_topics_transaction() {
     use Between::{CrashAfterBoth, CrashAfterCreation, CrashAfterDeletion, Nothing};
     for flavour in [CLASSIC, TV2] {
         for decision in [COMMIT, ABORT] {
@@ -248,7 +256,7 @@ fn a_recreated_topic_gets_no_marker_of_a_transaction_of_the_old_one() {
 }
 
 #[test]
-fn a_recreated_topic_that_the_same_transaction_writes_to_again_is_in_it() {
+fn recreated_topic_joins_the_transaction_when_written_again() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = Bench::open();
         bench.topic("a", 1);
@@ -265,7 +273,7 @@ fn a_recreated_topic_that_the_same_transaction_writes_to_again_is_in_it() {
 }
 
 #[test]
-fn a_topic_that_is_deleted_while_a_write_to_it_waits_answers_it() {
+fn pending_produce_completes_when_its_topic_is_deleted() {
     let mut bench = Bench::open();
     bench.topic("a", 1);
     let p = bench.init("x").unwrap();
@@ -283,7 +291,7 @@ fn a_topic_that_is_deleted_while_a_write_to_it_waits_answers_it() {
 }
 
 #[test]
-fn deleted_records_do_not_make_a_producer_unknown() {
+fn delete_records_keeps_the_producer_state() {
     for crash in [false, true] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -302,8 +310,8 @@ fn deleted_records_do_not_make_a_producer_unknown() {
     }
 }
 
-/// Deletes a topic with an open transaction on it, creates it again, and ends the transaction,
-/// as far as the disk goes along.
+/// Deletes a topic that has an open transaction, recreates it and ends the transaction. It does not
+/// wait for responses, because the disk may be held.
 fn delete_create_end(bench: &mut Bench, flavour: super::verbs::Flavour, p: Who) {
     bench.send(5, super::verbs::delete_topics("a"));
     bench.send(7, super::verbs::create_topics("a", 1, &[]));
@@ -311,7 +319,7 @@ fn delete_create_end(bench: &mut Bench, flavour: super::verbs::Flavour, p: Who) 
 }
 
 #[test]
-fn no_crash_brings_a_marker_of_the_old_topic_into_the_new_one() {
+fn recreated_topic_gets_no_old_marker_at_any_crash_point() {
     for flavour in [CLASSIC, TV2] {
         let mut start = Bench::open();
         start.topic("a", 2);
@@ -352,7 +360,7 @@ fn no_crash_brings_a_marker_of_the_old_topic_into_the_new_one() {
 }
 
 #[test]
-fn a_topic_that_goes_while_its_marker_is_owed_lets_the_transaction_end() {
+fn transaction_completes_when_a_topic_is_deleted_before_its_marker() {
     for flavour in [CLASSIC, TV2] {
         for recreate in [false, true] {
             for crash in [false, true] {
@@ -363,7 +371,8 @@ fn a_topic_that_goes_while_its_marker_is_owed_lets_the_transaction_end() {
                 for to in ["a-0", "b-0"] {
                     bench.write_as(flavour, "x", to, p, 0, 3).unwrap();
                 }
-                // The decision is on disk, the markers are not, the deletion is right behind.
+                // The decision is persisted but the markers are not. The deletion follows
+                // immediately.
                 bench.files.hold_after(1);
                 bench.send(flavour.end, super::verbs::end("x", p, COMMIT));
                 bench.files.fail(Failing::Journal, FileError::NoSpace, Some(1));
@@ -388,7 +397,7 @@ fn a_topic_that_goes_while_its_marker_is_owed_lets_the_transaction_end() {
 }
 
 #[test]
-fn a_deletion_beside_a_transition_in_flight_leaves_nothing_stuck() {
+fn topic_deletion_during_a_pending_transition_does_not_block_the_transaction() {
     for flavour in [CLASSIC, TV2] {
         let mut bench = Bench::open();
         bench.topic("a", 2);
@@ -416,19 +425,19 @@ fn a_deletion_beside_a_transition_in_flight_leaves_nothing_stuck() {
 }
 
 #[test]
-fn a_fetch_that_waits_on_a_topic_that_goes_is_answered() {
+fn delayed_fetch_completes_when_its_topic_is_deleted() {
     let mut bench = Bench::open();
     bench.topic("a", 1);
     let mut request = super::looks::fetch_request(COMMITTED, &[("a-0", 0)]);
     request.max_wait_ms = 100_000;
     let id = bench.send_over(3, 12, crate::wire::Request::Fetch(request));
     assert_eq!(bench.delete_topic("a"), 0);
-    let seen = super::looks::fetched(bench.take(id).expect("at once"));
+    let seen = super::looks::fetched(bench.take(id).expect("the fetch completes immediately"));
     assert_eq!(seen[0].code, 3);
 }
 
 #[test]
-fn ids_that_never_had_a_transaction_expire_and_busy_ones_do_not() {
+fn unused_transactional_ids_expire_and_active_ones_do_not() {
     let mut bench = expiring();
     bench.topic("t", 1);
     let busy = bench.init("busy").unwrap();

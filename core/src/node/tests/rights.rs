@@ -1,5 +1,5 @@
-//! What clients may do when there is an authorizer, and how much: the answers at every level of each
-//! API are those that Apache Kafka 4.4.0 gives to a client with the same access control entries.
+//! Tests authorization, SCRAM credentials and quotas. The expected responses are those that Apache
+//! Kafka 4.4.0 returns to a client with the same ACLs.
 
 use alloc::string::String;
 use alloc::vec;
@@ -29,12 +29,13 @@ const ANY: i8 = 1;
 const REFUSED: i16 = 29; // TOPIC_AUTHORIZATION_FAILED
 const UNKNOWN: i16 = 3; // UNKNOWN_TOPIC_OR_PARTITION
 
-/// Whoever has not logged in may do everything; bob may do what he is allowed.
+/// Starts a node with an authorizer. Unauthenticated clients are super users, and bob is subject to
+/// ACLs.
 fn guarded() -> Bench {
     let mut bench = Bench::open_with(|config| {
         let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-        config.set("authorizer.class.name", class).expect("there is one");
-        config.set("super.users", "User:ANONYMOUS").expect("a principal");
+        config.set("authorizer.class.name", class).expect("the authorizer class is supported");
+        config.set("super.users", "User:ANONYMOUS").expect("the principal is valid");
     });
     bench.topic("orders", 1);
     bench.topic("others", 1);
@@ -54,7 +55,7 @@ impl Bench {
         self.await_answer(id)
     }
 
-    /// Lets bob do something with a topic.
+    /// Creates an ACL that allows bob an operation on a topic.
     fn allow(&mut self, operation: Operation, topic: &str) {
         let creation = AclCreation {
             resource_type: 2,
@@ -71,7 +72,7 @@ impl Bench {
         assert_eq!(answer.results[0].error_code, 0);
     }
 
-    /// Takes back whatever bob was allowed; how many entries that were.
+    /// Deletes all of bob's ACLs and returns how many there were.
     fn forbid(&mut self) -> usize {
         let filter = DeleteAclsFilter {
             resource_type_filter: ANY,
@@ -100,7 +101,8 @@ impl Bench {
         answer.resources.iter().map(|resource| resource.acls.len()).sum()
     }
 
-    /// Names and codes of what a Metadata of bob's tells, of some topics or all.
+    /// Sends Metadata as bob for the given topics, or for all. Returns each topic's name and error
+    /// code.
     fn told_to_bob(&mut self, topics: Option<&[&str]>) -> Vec<(String, i16)> {
         let topic =
             |name: &&str| MetadataRequestTopic { name: Some(text(name)), ..Default::default() };
@@ -109,7 +111,7 @@ impl Bench {
             MetadataRequestData { topics, allow_auto_topic_creation: true, ..Default::default() };
         let Response::Metadata(answer) = self.as_bob(9, Request::Metadata(data)) else { panic!() };
         let told = answer.topics.iter().map(|topic| {
-            let name = topic.name.as_ref().expect("asked by name");
+            let name = topic.name.as_ref().expect("the topic was requested by name");
             (String::from(name.as_str()), topic.error_code)
         });
         told.collect()
@@ -123,7 +125,7 @@ impl Bench {
 }
 
 #[test]
-fn only_what_is_allowed_is_written_also_after_a_crash() {
+fn produce_requires_a_write_acl_that_survives_a_crash() {
     let mut bench = guarded();
     assert_eq!(bench.written_by_bob("orders-0"), REFUSED);
     bench.allow(Operation::Write, "orders");
@@ -139,24 +141,24 @@ fn only_what_is_allowed_is_written_also_after_a_crash() {
 }
 
 #[test]
-fn a_fetch_that_waits_loses_its_records_with_the_right_to_them() {
+fn delayed_fetch_is_rejected_after_its_acl_is_deleted() {
     let mut bench = guarded();
     bench.allow(Operation::Read, "orders");
     let mut request = fetch_request(COMMITTED, &[("orders-0", 3)]);
     (request.max_wait_ms, request.min_bytes) = (10_000, 1);
     let waits = bench.send_over(BOB, 12, Request::Fetch(request.clone()));
-    assert!(bench.take(waits).is_none(), "nothing is there yet");
+    assert!(bench.take(waits).is_none(), "no records are available yet");
     assert_eq!(bench.forbid(), 1);
     bench.plain("orders-0", 1);
     let parts = fetched(bench.await_answer(waits));
     assert_eq!((parts[0].code, parts[0].records.len()), (REFUSED, 0));
     let again = bench.send_over(BOB, 12, Request::Fetch(request));
-    let parts = fetched(bench.take(again).expect("a refusal is not waited for"));
+    let parts = fetched(bench.take(again).expect("an unauthorized fetch completes immediately"));
     assert_eq!(parts[0].code, REFUSED);
 }
 
 #[test]
-fn topics_are_named_only_to_who_may_know_them() {
+fn metadata_lists_only_topics_with_describe_permission() {
     let mut bench = guarded();
     assert_eq!(bench.told_to_bob(None), []);
     bench.allow(Operation::Describe, "orders");
@@ -166,7 +168,7 @@ fn topics_are_named_only_to_who_may_know_them() {
 }
 
 #[test]
-fn a_topic_is_made_by_asking_only_for_who_may_create_it() {
+fn topic_auto_creation_requires_create_permission() {
     let mut bench = guarded();
     bench.allow(Operation::Describe, "new");
     assert_eq!(bench.told_to_bob(Some(&["new"])), [(String::from("new"), REFUSED)]);
@@ -176,7 +178,7 @@ fn a_topic_is_made_by_asking_only_for_who_may_create_it() {
 }
 
 #[test]
-fn topics_are_created_and_deleted_only_with_the_right_to_it() {
+fn create_and_delete_topics_require_acls() {
     let mut bench = guarded();
     let code = |response| match response {
         Response::CreateTopics(answer) => answer.topics[0].error_code,
@@ -185,7 +187,11 @@ fn topics_are_created_and_deleted_only_with_the_right_to_it() {
     };
     assert_eq!(code(bench.as_bob(7, create_topics("new", 1, &[]))), REFUSED);
     assert_eq!(code(bench.as_bob(5, delete_topics("orders"))), REFUSED);
-    assert_eq!(code(bench.as_bob(5, delete_topics("nothing"))), REFUSED, "nor if it exists");
+    assert_eq!(
+        code(bench.as_bob(5, delete_topics("nothing"))),
+        REFUSED,
+        "the error must not reveal whether the topic exists"
+    );
     bench.allow(Operation::Describe, "nothing");
     assert_eq!(code(bench.as_bob(5, delete_topics("nothing"))), UNKNOWN);
     bench.allow(Operation::Delete, "orders");
@@ -193,7 +199,7 @@ fn topics_are_created_and_deleted_only_with_the_right_to_it() {
 }
 
 #[test]
-fn an_unanswered_produce_to_what_may_not_be_written_ends_the_connection() {
+fn unauthorized_acks_0_produce_closes_the_connection() {
     let mut bench = guarded();
     bench.allow(Operation::Write, "orders");
     for (to, is_silent) in [("orders-0", true), ("others-0", false)] {
@@ -206,7 +212,7 @@ fn an_unanswered_produce_to_what_may_not_be_written_ends_the_connection() {
 }
 
 #[test]
-fn a_users_credentials_are_kept_without_the_password() {
+fn scram_credential_is_persisted_without_the_salted_password() {
     let mut bench = Bench::open();
     let upsertion = ScramCredentialUpsertion {
         name: text("bob"),
@@ -232,12 +238,18 @@ fn a_users_credentials_are_kept_without_the_password() {
     }
     let bench = bench.crash();
     let mechanism = ScramMechanism::Sha256;
-    let kept = bench.node.view().access().scram("bob", mechanism).expect("it was answered").clone();
+    let kept = bench
+        .node
+        .view()
+        .access()
+        .scram("bob", mechanism)
+        .expect("the credential was acknowledged")
+        .clone();
     let expected = ScramCredential::of_salted(mechanism, b"salt", b"hashed often", 4096);
     assert_eq!(kept, expected);
 }
 
-/// Limits what bob may do.
+/// Builds a request that sets a quota for bob.
 fn limit(key: &str, value: f64) -> Request {
     let part = EntityData {
         entity_type: text("user"),
@@ -263,7 +275,7 @@ fn limited(key: &str, value: f64) -> Bench {
 }
 
 impl Bench {
-    /// For how long nothing is taken from bob.
+    /// Returns how much longer bob's connection is muted.
     fn bob_is_muted_ms(&self) -> u64 {
         let until = self.node.view().muted_until(ConnId(BOB));
         until.map_or(0, |until| until.as_ms().saturating_sub(self.now.at.as_ms()))
@@ -271,35 +283,40 @@ impl Bench {
 }
 
 #[test]
-fn who_writes_too_much_is_told_how_long_nothing_more_is_taken() {
+fn producer_over_its_quota_is_throttled_and_muted() {
     let mut bench = limited("producer_byte_rate", 1.0);
     let request = produce(11, None, "t-0", batch(Who::NOBODY, -1, 1, false));
     let Response::Produce(answer) = bench.as_bob(11, request) else { panic!() };
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "it is written");
-    let wait_ms = u64::try_from(answer.throttle_time_ms).expect("no wait into the past");
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "the write succeeds");
+    let wait_ms =
+        u64::try_from(answer.throttle_time_ms).expect("the throttle time is not negative");
     assert!(wait_ms > 1_000 && bench.bob_is_muted_ms().abs_diff(wait_ms) < 50, "{wait_ms}");
     bench.plain("t-0", 1);
-    assert!(bench.node.view().muted_until(ConnId(1)).is_none(), "others have no limit");
+    assert!(bench.node.view().muted_until(ConnId(1)).is_none(), "other clients have no quota");
     bench.pass_ms(wait_ms + 1);
     assert_eq!(bench.bob_is_muted_ms(), 0);
 }
 
 #[test]
-fn who_reads_too_much_has_the_next_records_later() {
+fn consumer_over_its_quota_is_throttled_on_the_next_fetch() {
     let mut bench = limited("consumer_byte_rate", 1.0);
     let request = Request::Fetch(fetch_request(COMMITTED, &[("t-0", 0)]));
     let Response::Fetch(first) = bench.as_bob(12, request.clone()) else { panic!() };
-    assert!(first.data.throttle_time_ms > 0, "it waits for the next ones");
-    assert_eq!(fetched(Response::Fetch(first))[0].records.len(), 5, "not for the first");
+    assert!(first.data.throttle_time_ms > 0, "the response has a throttle time");
+    assert_eq!(
+        fetched(Response::Fetch(first))[0].records.len(),
+        5,
+        "the first fetch still returns records"
+    );
     let Response::Fetch(next) = bench.as_bob(12, request.clone()) else { panic!() };
     assert!(next.data.throttle_time_ms > 0 && next.data.responses.is_empty());
     bench.pass_ms(12_000);
     let parts = fetched(bench.as_bob(12, request));
-    assert_eq!(parts[0].records.len(), 5, "what was withheld was not charged");
+    assert_eq!(parts[0].records.len(), 5, "withheld records do not count against the quota");
 }
 
 #[test]
-fn a_request_that_has_waited_is_asked_for_its_right_again() {
+fn queued_request_is_authorized_again_when_it_resumes() {
     let mut bench = guarded();
     let creation = AclCreation {
         resource_type: 4,
@@ -329,7 +346,10 @@ fn a_request_that_has_waited_is_asked_for_its_right_again() {
     let taken = bench.send(3, Request::DeleteAcls(data));
     let other = AclCreation { operation: Operation::All.code(), ..creation };
     let late = bench.send_over(BOB, 3, create(&other));
-    assert!(bench.take(taken).is_none() && bench.take(late).is_none(), "one waits for the other");
+    assert!(
+        bench.take(taken).is_none() && bench.take(late).is_none(),
+        "the second request is queued behind the first"
+    );
     bench.release();
     let Response::CreateAcls(answer) = bench.await_answer(late) else { panic!() };
     assert_eq!(answer.results[0].error_code, ErrorCode::ClusterAuthorizationFailed.code());
@@ -337,15 +357,19 @@ fn a_request_that_has_waited_is_asked_for_its_right_again() {
 }
 
 #[test]
-fn who_creates_too_many_partitions_is_refused_for_the_rest() {
+fn create_topics_over_the_mutation_quota_is_rejected() {
     let mut bench = limited("controller_mutation_rate", 0.5);
     let mut create = |version, name| {
         let request = create_topics(name, 5, &[]);
         let Response::CreateTopics(answer) = bench.as_bob(version, request) else { panic!() };
         (answer.topics[0].error_code, answer.throttle_time_ms > 0)
     };
-    assert_eq!([create(7, "a"), create(7, "b")], [(0, false); 2], "5.5 at once, and who has some");
+    assert_eq!(
+        [create(7, "a"), create(7, "b")],
+        [(0, false); 2],
+        "the burst is 5.5, and any positive balance admits a request"
+    );
     let exceeded = ErrorCode::ThrottlingQuotaExceeded.code();
     assert_eq!(create(7, "c"), (exceeded, true));
-    assert_eq!(create(5, "c"), (0, true), "an old client is only slowed down");
+    assert_eq!(create(5, "c"), (0, true), "an older client is only throttled");
 }

@@ -1,22 +1,22 @@
-//! Which sequence a partition takes from a producer it does not know.
+//! Tests which first sequence number a partition accepts from an unknown producer.
 
 use super::verbs::{CLASSIC, OLD, TV2, produce, produced};
 use crate::batch::{BatchBuilder, Screened};
 use crate::node::testing::Bench;
 
 #[test]
-fn a_new_log_takes_only_the_first_sequence_from_an_unknown_producer() {
+fn new_log_accepts_only_sequence_zero_from_an_unknown_producer() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.idempotent();
-    assert_eq!(bench.write("t-0", p, 17, 5), Err(45), "it overtook the first batch");
+    assert_eq!(bench.write("t-0", p, 17, 5), Err(45), "the batch arrived before the first one");
     assert_eq!(bench.write("t-0", p, 0, 17), Ok(0));
     assert_eq!(bench.write("t-0", p, 17, 5), Ok(17));
     assert_eq!(bench.ends("t-0"), (22, 22));
 }
 
 #[test]
-fn batches_that_arrive_in_any_order_end_up_in_the_order_of_their_sequences() {
+fn reordered_batches_are_appended_in_sequence_order() {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -39,7 +39,7 @@ fn batches_that_arrive_in_any_order_end_up_in_the_order_of_their_sequences() {
 }
 
 #[test]
-fn a_log_that_held_records_takes_any_first_sequence_outside_tv2() {
+fn used_log_accepts_any_first_sequence_without_tv2() {
     let mut bench = Bench::open();
     bench.topic("u", 1);
     assert_eq!(bench.plain("u-0", 1), 0);
@@ -47,10 +47,10 @@ fn a_log_that_held_records_takes_any_first_sequence_outside_tv2() {
     assert_eq!(bench.write("u-0", q, 17, 5), Ok(1));
     assert_eq!(bench.delete_records("u-0", -1), Ok(6));
     let r = bench.idempotent();
-    assert_eq!(bench.write("u-0", r, 9, 1), Ok(6), "also when all of them were deleted");
+    assert_eq!(bench.write("u-0", r, 9, 1), Ok(6), "also after all records were deleted");
     let mut bench = bench.crash();
     let s = bench.idempotent();
-    assert_eq!(bench.write("u-0", s, 3, 1), Ok(7), "and after a crash");
+    assert_eq!(bench.write("u-0", s, 3, 1), Ok(7), "also after a crash");
     for (flavour, id) in [(OLD, "old"), (CLASSIC, "classic")] {
         let who = bench.init_until(id);
         assert!(bench.write_as(flavour, id, "u-0", who, 5, 1).is_ok(), "{flavour:?}");
@@ -58,7 +58,7 @@ fn a_log_that_held_records_takes_any_first_sequence_outside_tv2() {
 }
 
 #[test]
-fn a_tv2_transaction_begins_at_zero_on_every_log() {
+fn tv2_transaction_must_start_at_sequence_zero() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     bench.plain("t-1", 3);
@@ -73,7 +73,7 @@ fn a_tv2_transaction_begins_at_zero_on_every_log() {
 }
 
 #[test]
-fn a_new_epoch_begins_at_zero_again() {
+fn new_epoch_must_start_at_sequence_zero() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let p = bench.idempotent();
@@ -83,12 +83,12 @@ fn a_new_epoch_begins_at_zero_again() {
         assert_eq!(bench.write("t-0", p1, sequence, 1), Err(45));
     }
     assert_eq!(bench.write("t-0", p1, 0, 1), Ok(2));
-    assert_eq!(bench.write("t-0", p, 2, 1), Err(47), "the old epoch is over");
+    assert_eq!(bench.write("t-0", p, 2, 1), Err(47), "the old epoch is fenced");
     assert_eq!(bench.write("t-0", p1, 1, 1), Ok(3));
 }
 
 #[test]
-fn a_producer_goes_on_in_a_topic_that_is_made_again() {
+fn producer_continues_its_sequence_in_a_recreated_topic() {
     for restart in [false, true] {
         let mut bench = Bench::open();
         bench.topic("t", 1);
@@ -102,8 +102,16 @@ fn a_producer_goes_on_in_a_topic_that_is_made_again() {
         }
         bench.topic("t", 1);
         if !restart {
-            assert_eq!(bench.write("t-0", p, 8, 1), Err(45), "it overtook the one before");
-            assert_eq!(bench.write("t-0", q, 7, 1), Err(45), "it never wrote to the old one");
+            assert_eq!(
+                bench.write("t-0", p, 8, 1),
+                Err(45),
+                "the batch arrived before its predecessor"
+            );
+            assert_eq!(
+                bench.write("t-0", q, 7, 1),
+                Err(45),
+                "this producer never wrote to the old topic"
+            );
         }
         assert_eq!(bench.write("t-0", p, 7, 1), Ok(0));
         assert_eq!(bench.write("t-0", p, 8, 1), Ok(1));
@@ -112,7 +120,7 @@ fn a_producer_goes_on_in_a_topic_that_is_made_again() {
 }
 
 #[test]
-fn a_topic_that_was_made_again_before_a_restart_takes_its_producers_behind_it() {
+fn recreated_topic_accepts_existing_producers_after_a_restart() {
     let mut bench = Bench::open();
     for name in ["t", "new"] {
         bench.topic(name, 1);
@@ -127,24 +135,28 @@ fn a_topic_that_was_made_again_before_a_restart_takes_its_producers_behind_it() 
     }
     let mut bench = bench.crash();
     assert_eq!(bench.write("t-0", p, 3, 1), Ok(0));
-    assert_eq!(bench.write("new-0", p, 3, 1), Err(45), "its name is new");
+    assert_eq!(bench.write("new-0", p, 3, 1), Err(45), "this topic was not recreated");
 }
 
 #[test]
-fn a_first_batch_that_was_refused_for_good_does_not_stop_the_next_ones() {
+fn permanently_rejected_first_batch_does_not_block_later_batches() {
     let mut bench = Bench::open();
     bench.topic_with("t", 1, &[("max.message.bytes", "200")]);
     let p = bench.idempotent();
     let too_large = Err(10);
     assert_eq!(bench.write("t-0", p, 0, 30), too_large);
-    assert_eq!(bench.write("t-0", p, 30, 1), Err(45), "the first one comes again in parts");
+    assert_eq!(
+        bench.write("t-0", p, 30, 1),
+        Err(45),
+        "the client will split the first batch and resend it"
+    );
     let single = |sequence| {
         let mut batch = BatchBuilder::new(1).producer(p.0, p.1, sequence);
         batch.push(Some(b"k"), Some(&[b'v'; 300]), &[]);
         produce(11, None, "t-0", Screened::Batch(batch.build()))
     };
     assert_eq!(produced(bench.ask(11, single(0))), too_large);
-    assert_eq!(bench.write("t-0", p, 2, 1), Err(45), "one is missing");
+    assert_eq!(bench.write("t-0", p, 2, 1), Err(45), "sequence 1 is missing");
     assert_eq!(produced(bench.ask(11, single(1))), too_large);
     assert_eq!(bench.write("t-0", p, 2, 1), Ok(0));
     assert_eq!(bench.write("t-0", p, 3, 1), Ok(1));

@@ -1,5 +1,5 @@
-//! Settings, partition counts and features that change while the node runs: what is answered, that
-//! it holds at once, and that it is there after a crash.
+//! Tests runtime changes to configs, partition counts and features: the response, that the change
+//! applies immediately, and that it survives a crash.
 
 use alloc::string::ToString;
 use alloc::vec;
@@ -51,7 +51,7 @@ fn steps(kind: i8, name: &str, steps: &[Step<'_>], validate_only: bool) -> Reque
     Request::IncrementalAlterConfigs(data)
 }
 
-/// The same steps for each of these.
+/// Builds a request that applies the same operations to each named resource.
 pub(super) fn steps_for_each(
     kind: i8,
     names: &[alloc::string::String],
@@ -86,7 +86,7 @@ impl Bench {
         codes(self.ask(1, steps(kind, name, change, false)))[0]
     }
 
-    /// A setting's value and source.
+    /// Returns the value and source of a config.
     fn told(&mut self, kind: i8, name: &str, config: &str) -> (Option<alloc::string::String>, i8) {
         let resource = DescribeConfigsResource {
             resource_type: kind,
@@ -97,7 +97,7 @@ impl Bench {
         let resources = vec![resource];
         let data = DescribeConfigsRequestData { resources, ..Default::default() };
         let Response::DescribeConfigs(answer) = self.ask(4, Request::DescribeConfigs(data)) else {
-            panic!("another answer")
+            panic!("expected a DescribeConfigs response")
         };
         let [config] = &answer.results[0].configs[..] else { panic!("{:?}", answer.results) };
         (config.value.as_ref().map(|value| value.as_str().to_string()), config.config_source)
@@ -116,7 +116,7 @@ impl Bench {
 }
 
 #[test]
-fn a_topics_setting_holds_at_once_and_after_a_crash() {
+fn topic_config_applies_immediately_and_survives_a_crash() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     assert_eq!(bench.alter(TOPIC, "t", &[("max.message.bytes", SET, Some("100"))]), 0);
@@ -132,7 +132,7 @@ fn a_topics_setting_holds_at_once_and_after_a_crash() {
 }
 
 #[test]
-fn a_listeners_setting_and_one_without_effect_are_kept_and_told() {
+fn listener_and_ignored_configs_are_stored_and_described() {
     let mut bench = Bench::open();
     let keystore = "listener.name.inside.ssl.keystore.location";
     let password = "listener.name.inside.ssl.keystore.password";
@@ -151,7 +151,7 @@ fn a_listeners_setting_and_one_without_effect_are_kept_and_told() {
 }
 
 #[test]
-fn which_metrics_clients_are_asked_for_is_kept_and_told() {
+fn client_metrics_config_is_stored_and_described() {
     let mut bench = Bench::open();
     let change = [
         ("metrics", SET, Some("org.apache.kafka.producer.")),
@@ -165,7 +165,7 @@ fn which_metrics_clients_are_asked_for_is_kept_and_told() {
 }
 
 #[test]
-fn settings_that_were_changed_can_be_passed_over_and_deleted_then() {
+fn dynamic_configs_can_be_ignored_and_then_deleted() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     assert_eq!(bench.alter(BROKER, "1", &[("message.max.bytes", SET, Some("50"))]), 0);
@@ -175,7 +175,11 @@ fn settings_that_were_changed_can_be_passed_over_and_deleted_then() {
     let mut bench = bench.crash();
     assert_eq!(produced(bench.ask(11, big())), Ok(0));
     let told = bench.told(BROKER, "1", "message.max.bytes");
-    assert_eq!(told, (Some("50".into()), 2), "tools delete only what they see");
+    assert_eq!(
+        told,
+        (Some("50".into()), 2),
+        "the config is still described, because tools delete only what they can see"
+    );
     assert_eq!(bench.alter(BROKER, "1", &[("message.max.bytes", DELETE, None)]), 0);
     bench.configure(|config| config.verdict_dynamic_settings = true);
     let mut bench = bench.crash();
@@ -183,7 +187,7 @@ fn settings_that_were_changed_can_be_passed_over_and_deleted_then() {
 }
 
 #[test]
-fn a_setting_that_others_rest_on_is_deleted_with_them_only() {
+fn config_that_another_depends_on_cannot_be_deleted_alone() {
     let mut bench = Bench::open();
     let (all, some) = ("max.connections.per.ip", "max.connections.per.ip.overrides");
     assert_eq!(
@@ -191,12 +195,16 @@ fn a_setting_that_others_rest_on_is_deleted_with_them_only() {
         0
     );
     let refused = ErrorCode::InvalidRequest.code();
-    assert_eq!(bench.alter(BROKER, "1", &[(some, DELETE, None)]), refused, "nobody would get in");
+    assert_eq!(
+        bench.alter(BROKER, "1", &[(some, DELETE, None)]),
+        refused,
+        "no client could connect"
+    );
     assert_eq!(bench.alter(BROKER, "1", &[(some, DELETE, None), (all, DELETE, None)]), 0);
 }
 
 #[test]
-fn levels_of_loggers_hold_until_the_broker_stops() {
+fn logger_levels_last_until_the_broker_stops() {
     let mut bench = Bench::open();
     let level = |bench: &mut Bench, logger| bench.told(LOGGERS, "1", logger).0.unwrap();
     assert_eq!(bench.alter(LOGGERS, "1", &[("root", SET, Some("WARN"))]), 0);
@@ -210,7 +218,7 @@ fn levels_of_loggers_hold_until_the_broker_stops() {
 }
 
 #[test]
-fn a_change_of_settings_is_refused_as_kafka_does() {
+fn invalid_config_changes_get_the_same_errors_as_in_kafka() {
     use ErrorCode::{
         InvalidConfig, InvalidRequest, InvalidTopicException, UnknownTopicOrPartition,
     };
@@ -265,7 +273,7 @@ fn a_change_of_settings_is_refused_as_kafka_does() {
 }
 
 #[test]
-fn a_resource_is_described_as_often_as_it_is_named_up_to_a_hundred_times() {
+fn describe_configs_allows_up_to_100_duplicate_resources() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let resource = |name| DescribeConfigsResource {
@@ -276,7 +284,7 @@ fn a_resource_is_described_as_often_as_it_is_named_up_to_a_hundred_times() {
     let mut codes = |resources| -> Vec<i16> {
         let data = DescribeConfigsRequestData { resources, ..Default::default() };
         let Response::DescribeConfigs(answer) = bench.ask(4, Request::DescribeConfigs(data)) else {
-            panic!("another answer")
+            panic!("expected a DescribeConfigs response")
         };
         answer.results.iter().map(|one| one.error_code).collect()
     };
@@ -284,7 +292,7 @@ fn a_resource_is_described_as_often_as_it_is_named_up_to_a_hundred_times() {
     assert_eq!(codes(vec![resource("t"), resource("u"), resource("t")]), [0, unknown, 0]);
     assert_eq!(codes(vec![resource("t"); 101]), [0; 101]);
     let refused = ErrorCode::InvalidRequest.code();
-    assert_eq!(codes(vec![resource("t"); 102]), [refused; 102], "so small a request");
+    assert_eq!(codes(vec![resource("t"); 102]), [refused; 102], "too many duplicates");
     let of_broker = |zeros| DescribeConfigsResource {
         resource_type: BROKER,
         resource_name: text(&alloc::format!("{:0zeros$}", 1)),
@@ -296,7 +304,7 @@ fn a_resource_is_described_as_often_as_it_is_named_up_to_a_hundred_times() {
 }
 
 #[test]
-fn words_are_added_to_a_list_and_taken_out_of_it() {
+fn append_and_subtract_modify_a_list_config() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let mut change = |kind, word| {
@@ -310,7 +318,7 @@ fn words_are_added_to_a_list_and_taken_out_of_it() {
 }
 
 #[test]
-fn changes_that_come_together_are_made_one_after_the_other() {
+fn concurrent_config_changes_are_applied_in_order() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let one = |kind, word| steps(TOPIC, "t", &[("cleanup.policy", kind, Some(word))], false);
@@ -326,7 +334,7 @@ fn changes_that_come_together_are_made_one_after_the_other() {
 }
 
 #[test]
-fn alter_configs_forgets_what_it_does_not_name() {
+fn alter_configs_resets_configs_that_it_omits() {
     let mut bench = Bench::open();
     bench.topic_with("t", 1, &[("retention.ms", "5"), ("segment.bytes", "2000000")]);
     let config = alter_configs_request::AlterableConfig {
@@ -348,18 +356,18 @@ fn alter_configs_forgets_what_it_does_not_name() {
 }
 
 #[test]
-fn validating_changes_nothing() {
+fn validate_only_changes_nothing() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let change = steps(TOPIC, "t", &[("retention.ms", SET, Some("5"))], true);
     assert_eq!(codes(bench.ask(1, change)), [0]);
     assert_eq!(bench.told(TOPIC, "t", "retention.ms").1, 5);
     assert_eq!(bench.grow("t", 5, true), 0);
-    assert_eq!(bench.grow("t", 2, false), 0, "it had one");
+    assert_eq!(bench.grow("t", 2, false), 0, "the topic still had one partition");
 }
 
 #[test]
-fn a_brokers_setting_is_what_its_topics_fall_back_to_also_after_a_crash() {
+fn topic_config_falls_back_to_the_dynamic_broker_config() {
     let mut bench = Bench::open();
     bench.topic("t", 1);
     let set = |value| [("message.max.bytes", SET, Some(value))];
@@ -376,7 +384,7 @@ fn a_brokers_setting_is_what_its_topics_fall_back_to_also_after_a_crash() {
 }
 
 #[test]
-fn a_setting_of_the_file_is_told_as_one() {
+fn static_broker_config_is_reported_as_the_source() {
     let mut bench = Bench::open_with(|config| {
         config.message_max_bytes = 777;
         config.log_retention_hours = 1;
@@ -388,7 +396,7 @@ fn a_setting_of_the_file_is_told_as_one() {
 }
 
 #[test]
-fn a_topic_gets_partitions_that_can_be_written_at_once_and_after_a_crash() {
+fn created_partitions_are_writable_immediately_and_after_a_crash() {
     let mut bench = Bench::open();
     bench.topic("t", 2);
     for (name, count, code) in [
@@ -409,7 +417,7 @@ fn a_topic_gets_partitions_that_can_be_written_at_once_and_after_a_crash() {
 }
 
 #[test]
-fn the_level_of_transactions_moves_and_no_other() {
+fn update_features_changes_only_transaction_version() {
     let mut bench = Bench::open();
     let mut move_to = |feature: &str, max_version_level, upgrade_type| {
         let update = FeatureUpdateKey {
@@ -421,7 +429,7 @@ fn the_level_of_transactions_moves_and_no_other() {
         let data =
             UpdateFeaturesRequestData { feature_updates: vec![update], ..Default::default() };
         let Response::UpdateFeatures(answer) = bench.ask(2, Request::UpdateFeatures(data)) else {
-            panic!("another answer")
+            panic!("expected an UpdateFeatures response")
         };
         answer.error_code
     };
@@ -434,14 +442,14 @@ fn the_level_of_transactions_moves_and_no_other() {
     assert_eq!(move_to("transaction.version", 1, 2), 0);
     assert_eq!(move_to("transaction.version", 2, 2), refused, "not a downgrade");
     assert_eq!(move_to("transaction.version", 2, 1), 0);
-    assert_eq!(move_to("transaction.version", 2, 1), 0, "it is there");
+    assert_eq!(move_to("transaction.version", 2, 1), 0, "the current level is accepted");
 }
 
 const GROUP: i8 = 32;
 const INVALID_CONFIG: i16 = 40;
 
 #[test]
-fn a_group_has_settings_of_its_own_within_the_bounds_of_the_broker() {
+fn group_config_is_limited_by_the_broker_bounds() {
     let mut bench = Bench::open();
     let session = "consumer.session.timeout.ms";
     assert_eq!(bench.told(GROUP, "g", session), (Some("45000".to_string()), 5));
@@ -467,7 +475,7 @@ fn a_group_has_settings_of_its_own_within_the_bounds_of_the_broker() {
 }
 
 #[test]
-fn settings_of_sasl_are_taken_and_told_as_there_is_no_listener_they_act_on() {
+fn unused_sasl_configs_are_accepted_and_described() {
     let mut bench = Bench::open();
     let name = "sasl.kerberos.min.time.before.relogin";
     assert_eq!(bench.alter(BROKER, "1", &[(name, SET, Some("58000"))]), 0);
@@ -480,7 +488,7 @@ fn settings_of_sasl_are_taken_and_told_as_there_is_no_listener_they_act_on() {
 }
 
 #[test]
-fn settings_are_checked_also_where_there_is_no_such_topic() {
+fn config_values_are_validated_before_the_topic_lookup() {
     let mut bench = Bench::open();
     let invalid = ErrorCode::InvalidConfig.code();
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
@@ -489,7 +497,7 @@ fn settings_are_checked_also_where_there_is_no_such_topic() {
 }
 
 #[test]
-fn a_topic_for_tests_may_have_small_segments() {
+fn internal_segment_bytes_allows_small_segments() {
     let mut bench = Bench::open();
     bench.topic_with("t", 1, &[("internal.segment.bytes", "500")]);
     let topic = bench.node.broker.meta.topic("t").unwrap();

@@ -1,4 +1,5 @@
-//! What is answered before the node serves, and on a listener without SASL.
+//! Tests requests that arrive before the node is ready, and SASL requests on a listener without
+//! SASL.
 
 use kacrab_protocol::generated::{
     DescribeClusterRequestData, MetadataRequestData, SaslAuthenticateRequestData,
@@ -11,7 +12,7 @@ use crate::io::{ConnId, Input};
 use crate::node::testing::Bench;
 use crate::wire::{Request, Response};
 
-/// A node that comes back and cannot finish its start yet.
+/// Returns a restarted node whose recovery is blocked on the disk.
 fn held() -> Bench {
     let mut bench = Bench::start();
     bench.topic("t", 1);
@@ -19,7 +20,7 @@ fn held() -> Bench {
 }
 
 #[test]
-fn a_question_about_the_cluster_waits_until_there_is_one() {
+fn cluster_metadata_requests_wait_until_startup_completes() {
     let mut bench = held();
     assert!(!bench.ready);
     let all = || Request::Metadata(MetadataRequestData { topics: None, ..Default::default() });
@@ -31,7 +32,7 @@ fn a_question_about_the_cluster_waits_until_there_is_one() {
     bench.input(Input::ConnectionClosed { conn: ConnId(4) });
     let other = bench.send_over(5, 4, find_coordinator("g", 0));
     let Some(Response::FindCoordinator(found)) = bench.take(other) else {
-        panic!("clients ask again for a coordinator")
+        panic!("FindCoordinator must fail immediately, because clients retry it")
     };
     assert_eq!(found.coordinators[0].error_code, ErrorCode::CoordinatorNotAvailable.code());
     for id in [metadata, cluster, created] {
@@ -40,26 +41,36 @@ fn a_question_about_the_cluster_waits_until_there_is_one() {
     bench.release();
     bench.pass_ms(2_000);
     assert!(bench.ready, "{:?}", bench.faults);
-    let Some(Response::Metadata(answer)) = bench.take(metadata) else { panic!("no answer") };
+    let Some(Response::Metadata(answer)) = bench.take(metadata) else {
+        panic!("expected a Metadata response")
+    };
     assert_eq!((answer.brokers.len(), answer.controller_id), (1, 1));
     assert_eq!(answer.topics.len(), 1);
-    let Some(Response::DescribeCluster(answer)) = bench.take(cluster) else { panic!("no answer") };
+    let Some(Response::DescribeCluster(answer)) = bench.take(cluster) else {
+        panic!("expected a DescribeCluster response")
+    };
     assert_eq!(answer.brokers.len(), 1);
-    let Some(Response::CreateTopics(answer)) = bench.take(created) else { panic!("no answer") };
+    let Some(Response::CreateTopics(answer)) = bench.take(created) else {
+        panic!("expected a CreateTopics response")
+    };
     assert_eq!(answer.topics[0].error_code, 0);
     assert_eq!(bench.take(gone), None);
 }
 
 #[test]
-fn who_asks_for_sasl_is_told_that_there_is_none() {
+fn sasl_requests_without_sasl_get_illegal_sasl_state() {
     let illegal = ErrorCode::IllegalSaslState.code();
     for mut bench in [Bench::start(), held()] {
         let handshake = SaslHandshakeRequestData { mechanism: text("PLAIN"), ..Default::default() };
         let id = bench.send(1, Request::SaslHandshake(handshake));
-        let Some(Response::SaslHandshake(answer)) = bench.take(id) else { panic!("no answer") };
+        let Some(Response::SaslHandshake(answer)) = bench.take(id) else {
+            panic!("expected a SaslHandshake response")
+        };
         assert_eq!((answer.error_code, answer.mechanisms.len()), (illegal, 0));
         let id = bench.send(2, Request::SaslAuthenticate(SaslAuthenticateRequestData::default()));
-        let Some(Response::SaslAuthenticate(answer)) = bench.take(id) else { panic!("no answer") };
+        let Some(Response::SaslAuthenticate(answer)) = bench.take(id) else {
+            panic!("expected a SaslAuthenticate response")
+        };
         assert_eq!(answer.error_code, illegal);
     }
 }

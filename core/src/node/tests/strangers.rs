@@ -1,4 +1,4 @@
-//! Folders in the data directory that nothing of Verdict's speaks of.
+//! Tests directories in the data directory that Verdict's checkpoint and metadata do not refer to.
 
 use super::super::testing::{Bench, Files};
 use super::create;
@@ -7,14 +7,14 @@ use crate::wire::Response;
 
 const RECORDS: &[u8] = b"somebody's only copy";
 
-/// Puts a partition's folder there, by hand or by another broker.
+/// Adds a partition directory, as an operator or another broker might.
 fn bring(files: &mut Files, name: &str, topic_id: &str) {
     let metadata = alloc::format!("version: 0\ntopic_id: {topic_id}");
     files.put(&alloc::format!("{name}/partition.metadata"), metadata.into_bytes());
     files.put(&alloc::format!("{name}/00000000000000000000.log"), RECORDS.to_vec());
 }
 
-/// A broker with a topic, started again after two folders were put beside it.
+/// Restarts a broker that has one topic, after adding two unknown directories.
 fn with_strangers(durability: Durability) -> Bench {
     let mut bench = Bench::with(|config| config.verdict_durability = durability);
     bench.ask(7, create("t"));
@@ -25,7 +25,7 @@ fn with_strangers(durability: Durability) -> Bench {
 }
 
 #[test]
-fn a_folder_that_nothing_speaks_of_stays_as_it_is() {
+fn unknown_directory_is_left_unchanged() {
     for durability in [Durability::Fsync, Durability::Os] {
         let mut bench = with_strangers(durability);
         for _ in 0..3 {
@@ -41,7 +41,7 @@ fn a_folder_that_nothing_speaks_of_stays_as_it_is() {
 }
 
 #[test]
-fn a_topic_of_a_strangers_name_leaves_the_strangers_files_as_they_are() {
+fn creating_a_topic_moves_an_unknown_directory_of_that_name_aside() {
     for durability in [Durability::Fsync, Durability::Os] {
         let mut bench = with_strangers(durability);
         for name in ["foreign", "other"] {
@@ -52,7 +52,7 @@ fn a_topic_of_a_strangers_name_leaves_the_strangers_files_as_they_are() {
             let aside = alloc::format!("{name}-0.{id:032x}-stray/00000000000000000000.log");
             assert_eq!(bench.files.get(&aside).unwrap(), RECORDS, "{durability:?}");
             let metadata = bench.files.get(&alloc::format!("{name}-0/partition.metadata"));
-            assert!(metadata.is_some(), "{durability:?}: the topic has its folder");
+            assert!(metadata.is_some(), "{durability:?}: the topic has its own directory");
             bench = bench.crash();
             assert_eq!(bench.files.get(&aside).unwrap(), RECORDS, "{durability:?}: after a crash");
         }
@@ -61,7 +61,7 @@ fn a_topic_of_a_strangers_name_leaves_the_strangers_files_as_they_are() {
 }
 
 #[test]
-fn without_checkpoint_and_metadata_the_logs_that_are_there_stay() {
+fn existing_logs_are_kept_when_checkpoint_and_metadata_are_missing() {
     let mut bench = Bench::start();
     bench.ask(7, create("t"));
     let mut bench = bench.restart_after(|files| {

@@ -1,4 +1,5 @@
-//! Which topics a DeleteTopics means: one that is named twice, in whatever way, stays.
+//! Tests how DeleteTopics identifies topics. A topic that is listed twice, by name or by id, is not
+//! deleted.
 
 use alloc::vec::Vec;
 
@@ -18,7 +19,8 @@ impl Bench {
         self.node.broker.meta.topic(topic).map_or(TopicId(99), |topic| topic.id)
     }
 
-    /// Asks for topics by name and by the id of a name; the codes.
+    /// Sends DeleteTopics and returns the error codes. Each entry has an optional name and,
+    /// optionally, the topic whose id to send.
     fn delete(&mut self, asked: &[Named<'_>]) -> Vec<i16> {
         let state = |&(name, id): &Named<'_>| DeleteTopicState {
             name: name.map(text),
@@ -28,7 +30,7 @@ impl Bench {
         let topics = asked.iter().map(state).collect();
         let request = DeleteTopicsRequestData { topics, timeout_ms: 1_000, ..Default::default() };
         let Response::DeleteTopics(answer) = self.ask(6, Request::DeleteTopics(request)) else {
-            panic!("another answer")
+            panic!("expected a DeleteTopics response")
         };
         assert!(
             answer.responses.iter().all(|one| one.error_message.is_some() == (one.error_code != 0))
@@ -38,7 +40,7 @@ impl Bench {
 }
 
 #[test]
-fn a_topic_that_is_not_named_clearly_stays() {
+fn ambiguously_identified_topic_is_not_deleted() {
     let invalid = ErrorCode::InvalidRequest.code();
     let (unknown, unknown_id) =
         (ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code());

@@ -1,4 +1,5 @@
-//! KIP-939: transactions that wait for a coordinator outside, through whole requests and crashes.
+//! Request-level tests of two-phase commit with an external coordinator (KIP-939), including
+//! crashes.
 
 use alloc::vec::Vec;
 
@@ -11,7 +12,8 @@ use super::verbs::{ABORT, COMMIT, LONG_MS, TV2, Who, inited, ok, text};
 use crate::node::testing::Bench;
 use crate::wire::{ApiVersionsRequest, Request, Response};
 
-/// What an instance that keeps got: who it is, and whose transaction it found.
+/// The result of InitProducerId with `keep_prepared_txn`: the new producer, and the producer of the
+/// ongoing transaction.
 type Kept = (Who, Who);
 
 fn init_v6(enable2_pc: bool, keep_prepared_txn: bool, timeout_ms: i32) -> Request {
@@ -37,7 +39,7 @@ impl Bench {
         bench
     }
 
-    /// An instance that keeps, again while the coordinator is not ready.
+    /// Sends InitProducerId with `keep_prepared_txn`, retrying while the coordinator is not ready.
     fn keep(&mut self) -> Result<Kept, i16> {
         for _ in 0..100 {
             let response = self.ask(6, init_v6(true, true, -5));
@@ -52,10 +54,10 @@ impl Bench {
                 }
             }
         }
-        panic!("it never becomes free");
+        panic!("InitProducerId kept failing with a retriable error");
     }
 
-    /// A transaction with records in both partitions, and staged offsets.
+    /// Prepares a transaction with records in both partitions and a pending offset.
     fn prepare(&mut self) -> Who {
         let (who, found) = self.keep().unwrap();
         assert_eq!(found, Who::NOBODY);
@@ -68,7 +70,7 @@ impl Bench {
 }
 
 #[test]
-fn a_prepared_transaction_is_ended_by_the_next_instance_after_crashes_of_both() {
+fn next_instance_ends_a_prepared_transaction_after_crashes() {
     for decision in [COMMIT, ABORT] {
         let mut bench = Bench::open_two_phase();
         let old = bench.prepare();
@@ -79,12 +81,12 @@ fn a_prepared_transaction_is_ended_by_the_next_instance_after_crashes_of_both() 
         assert_eq!((new, found), (old.epoch(2), old));
         assert_eq!(bench.end(5, "a", old, decision), Err(90));
         let mut bench = bench.crash();
-        assert_eq!(bench.ends("t-0").1, 2, "its records are there");
-        assert_eq!(bench.fetch(COMMITTED, "t-0", 0).lso, 0, "and held back");
+        assert_eq!(bench.ends("t-0").1, 2, "the records survive");
+        assert_eq!(bench.fetch(COMMITTED, "t-0", 0).lso, 0, "the records are not yet stable");
         let next = bench.end_until(5, "a", new, decision).unwrap();
         assert_eq!(next, old.epoch(3));
         let mut bench = bench.crash();
-        assert_eq!(bench.end_until(5, "a", new, decision), Ok(next), "a repeat after a crash");
+        assert_eq!(bench.end_until(5, "a", new, decision), Ok(next), "a retry after a crash");
         let seen: &[i64] = if decision == COMMIT { &[0, 1] } else { &[] };
         for to in ["t-0", "t-1"] {
             assert_eq!(bench.visible(to), seen);
@@ -98,12 +100,16 @@ fn a_prepared_transaction_is_ended_by_the_next_instance_after_crashes_of_both() 
 }
 
 #[test]
-fn nothing_is_added_to_what_was_kept() {
+fn kept_transaction_rejects_further_writes() {
     let mut bench = Bench::open_two_phase();
     let old = bench.prepare();
     let (new, _) = bench.keep().unwrap();
     for to in ["t-0", "t-1"] {
-        assert_eq!(bench.write_in(12, "a", to, new, 0, 1), Err(48), "not by its owner");
+        assert_eq!(
+            bench.write_in(12, "a", to, new, 0, 1),
+            Err(48),
+            "the new instance cannot write either"
+        );
     }
     assert_eq!(bench.add(3, "a", new, &["t-0"]), [48]);
     assert_eq!(bench.txn_offset(5, "a", new, "g", "t-0", 9), 48);
@@ -115,21 +121,21 @@ fn nothing_is_added_to_what_was_kept() {
 }
 
 #[test]
-fn leaders_learn_of_the_new_owner_from_the_marker_and_take_the_old_ones_records_until_then() {
-    // So KIP-939 has it: an instance that has prepared sends nothing any more, and what one sends
-    // that has not prepared is aborted with the rest.
+fn leader_accepts_the_old_instances_records_until_the_marker() {
+    // This follows KIP-939: an instance that has prepared sends nothing more, and records from one
+    // that has not prepared are aborted with the rest of the transaction.
     let mut bench = Bench::open_two_phase();
     let old = bench.prepare();
     let (new, _) = bench.keep().unwrap();
     assert_eq!(bench.write_in(12, "a", "t-0", old, 2, 1), Ok(2));
-    assert_eq!(bench.write_in(12, "a", "t-0", old, 0, 2), Ok(0), "a repeat is still one");
+    assert_eq!(bench.write_in(12, "a", "t-0", old, 0, 2), Ok(0), "a retry is still deduplicated");
     bench.end(5, "a", new, ABORT).unwrap();
     assert_eq!(bench.visible("t-0"), [0_i64; 0]);
     assert_eq!(bench.write_in(12, "a", "t-0", old, 3, 1), Err(47));
 }
 
 #[test]
-fn a_prepared_transaction_waits_for_days_and_is_told_with_its_age() {
+fn prepared_transaction_never_times_out_and_reports_its_age() {
     let mut bench = Bench::open_two_phase();
     let who = bench.prepare();
     let day_ms = 86_400_000;
@@ -164,13 +170,16 @@ fn a_prepared_transaction_waits_for_days_and_is_told_with_its_age() {
         panic!()
     };
     assert_eq!(answer.transaction_states[0].transaction_start_time_ms, start_ms);
-    assert_eq!(answer.transaction_states[0].producer_epoch, who.1, "the records' own");
+    assert_eq!(
+        answer.transaction_states[0].producer_epoch, who.1,
+        "the epoch that the records were written with"
+    );
 }
 
 #[test]
-fn an_administrator_gives_up_on_a_prepared_transaction_as_kafka_transactions_does() {
-    // `kafka-transactions forceTerminate` is an InitProducerId of a version that Kafka calls
-    // stable, with a timeout of its own.
+fn force_terminate_aborts_a_prepared_transaction() {
+    // `kafka-transactions forceTerminate` sends a stable version of InitProducerId with its own
+    // timeout.
     let mut bench = Bench::open_two_phase();
     let old = bench.prepare();
     let (owner, _) = bench.keep().unwrap();
@@ -184,7 +193,7 @@ fn an_administrator_gives_up_on_a_prepared_transaction_as_kafka_transactions_doe
 }
 
 #[test]
-fn two_phases_are_refused_where_they_are_not_enabled_and_keeping_is_not() {
+fn disabled_2pc_rejects_enable_2pc_but_allows_keep_prepared_txn() {
     let mut bench = Bench::open_with(|config| config.unstable_api_versions_enable = true);
     bench.topic("t", 1);
     assert_eq!(inited(bench.ask(6, init_v6(true, false, LONG_MS))), Err(53));
@@ -193,11 +202,15 @@ fn two_phases_are_refused_where_they_are_not_enabled_and_keeping_is_not() {
     assert_eq!(bench.write_as(TV2, "a", "t-0", plain, 0, 1), Ok(0));
     assert_eq!(inited(bench.ask(6, init_v6(false, true, LONG_MS))), Ok(plain.next_epoch()));
     assert_eq!(bench.state("a"), "Ongoing");
-    assert_eq!(inited(bench.ask(6, init_v6(false, true, 0))), Err(50), "it has a timeout");
+    assert_eq!(
+        inited(bench.ask(6, init_v6(false, true, 0))),
+        Err(50),
+        "the timeout is still validated"
+    );
 }
 
 #[test]
-fn version_6_is_announced_only_where_unstable_versions_are() {
+fn init_producer_id_v6_is_advertised_only_with_unstable_versions() {
     let announced = |bench: &mut Bench| {
         let request = Request::ApiVersions(ApiVersionsRequest::default());
         let Response::ApiVersions(answer) = bench.ask(2, request) else { panic!() };

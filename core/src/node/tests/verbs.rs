@@ -1,5 +1,5 @@
-//! The verbs of the tests: one request each, with plain values in and out. Partitions are written
-//! "t-0"; a refused request is its error number.
+//! Test helpers that each send one request and return plain values. Partitions are written as
+//! "t-0", and a rejected request is returned as its error code.
 
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -31,7 +31,7 @@ use crate::wire::{
     TxnOffsetCommitRequest, TxnOffsetCommitTopic,
 };
 
-/// A producer: its id and epoch.
+/// A producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Who(pub(super) i64, pub(super) i16);
 
@@ -50,10 +50,10 @@ impl Who {
 pub(super) const COMMIT: Decision = Decision::Commit;
 pub(super) const ABORT: Decision = Decision::Abort;
 
-/// The transaction timeout of tests that do not care, in ms.
+/// The default transaction timeout in tests, in milliseconds.
 pub(super) const LONG_MS: i32 = 60_000;
 
-/// Which flavour of transactions: the request versions that a client of it sends.
+/// The request versions that one generation of transactional clients sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Flavour {
     pub(super) produce: i16,
@@ -81,7 +81,7 @@ pub(super) fn split(to: &str) -> (&str, i32) {
     (topic, partition.parse().unwrap())
 }
 
-/// A batch of `count` records.
+/// Builds a batch of `count` records.
 pub(super) fn batch(who: Who, sequence: i32, count: i32, transactional: bool) -> Screened {
     let mut batch = BatchBuilder::new(1_000_000).producer(who.0, who.1, sequence);
     if transactional {
@@ -96,7 +96,7 @@ pub(super) fn batch(who: Who, sequence: i32, count: i32, transactional: bool) ->
 
 pub(super) fn produce(version: i16, id: Option<&str>, to: &str, batch: Screened) -> Request {
     let (topic, partition) = split(to);
-    assert!(version < 13, "by name");
+    assert!(version < 13, "this helper identifies topics by name");
     Request::Produce(ProduceRequest {
         transactional_id: id.map(text),
         acks: -1,
@@ -140,7 +140,7 @@ fn topics_of(partitions: &[&str]) -> Vec<AddPartitionsToTxnTopic> {
         .collect()
 }
 
-/// AddPartitionsToTxn of a client.
+/// Builds AddPartitionsToTxn as a client sends it.
 pub(super) fn add(id: &str, who: Who, partitions: &[&str]) -> Request {
     Request::AddPartitionsToTxn(AddPartitionsToTxnRequestData {
         v3_and_below_transactional_id: text(id),
@@ -151,7 +151,7 @@ pub(super) fn add(id: &str, who: Who, partitions: &[&str]) -> Request {
     })
 }
 
-/// One transaction of a broker's AddPartitionsToTxn.
+/// Builds one transaction of an inter-broker AddPartitionsToTxn.
 pub(super) fn batched(
     id: &str,
     who: Who,
@@ -208,7 +208,7 @@ pub(super) fn txn_offset(
     })
 }
 
-/// DeleteRecords up to an offset, -1 for the high watermark.
+/// Builds DeleteRecords up to `offset`, or up to the high watermark if it is -1.
 pub(super) fn delete_records(to: &str, offset: i64) -> Request {
     let (topic, partition) = split(to);
     Request::DeleteRecords(DeleteRecordsRequestData {
@@ -226,7 +226,7 @@ pub(super) fn delete_records(to: &str, offset: i64) -> Request {
     })
 }
 
-/// Ok or the error number.
+/// Converts an error code to a `Result`.
 pub(super) const fn ok(code: i16) -> Result<(), i16> {
     if code == 0 { Ok(()) } else { Err(code) }
 }
@@ -237,7 +237,7 @@ pub(super) fn produced(response: Response) -> Result<i64, i16> {
     if part.error_code == 0 {
         return Ok(part.base_offset);
     }
-    assert_eq!(part.base_offset, -1, "an error has no offset");
+    assert_eq!(part.base_offset, -1, "an error response has no offset");
     Err(part.error_code)
 }
 
@@ -313,7 +313,8 @@ pub(super) fn find_coordinator(key: &str, key_type: i8) -> Request {
 }
 
 impl Bench {
-    /// A node with both coordinators' topics, as the first client makes them.
+    /// Starts a node and creates both internal topics with FindCoordinator, as the first client
+    /// would.
     pub(super) fn open() -> Self {
         Self::open_with(|_| {})
     }
@@ -342,7 +343,8 @@ impl Bench {
         answer.responses[0].error_code
     }
 
-    /// DeleteRecords up to an offset, -1 for the high watermark: the new start.
+    /// Deletes records up to `offset` (-1 for the high watermark) and returns the new log start
+    /// offset.
     pub(super) fn delete_records(&mut self, to: &str, offset: i64) -> Result<i64, i16> {
         let request = delete_records(to, offset);
         let Response::DeleteRecords(answer) = self.ask(2, request) else { panic!() };
@@ -350,12 +352,12 @@ impl Bench {
         ok(part.error_code).map(|()| part.low_watermark)
     }
 
-    /// A producer id without a transactional id.
+    /// Initializes an idempotent producer, without a transactional id.
     pub(super) fn idempotent(&mut self) -> Who {
         inited(self.ask(5, init(None, LONG_MS, Who::NOBODY))).unwrap()
     }
 
-    /// InitProducerId of a new instance.
+    /// Sends InitProducerId as a new producer instance.
     pub(super) fn init(&mut self, id: &str) -> Result<Who, i16> {
         self.init_for(id, LONG_MS)
     }
@@ -364,12 +366,12 @@ impl Bench {
         inited(self.ask(5, init(Some(id), timeout_ms, Who::NOBODY)))
     }
 
-    /// InitProducerId of an instance that goes on.
+    /// Sends InitProducerId with the current producer id and epoch.
     pub(super) fn init_as(&mut self, version: i16, id: &str, who: Who) -> Result<Who, i16> {
         inited(self.ask(version, init(Some(id), LONG_MS, who)))
     }
 
-    /// InitProducerId as a client does it: again while the last transaction ends.
+    /// Sends InitProducerId and, like a client, retries while the previous transaction completes.
     pub(super) fn init_until(&mut self, id: &str) -> Who {
         for _ in 0..100 {
             match self.init(id) {
@@ -378,16 +380,16 @@ impl Bench {
                 Err(code) => panic!("{code}"),
             }
         }
-        panic!("{id} never becomes free");
+        panic!("InitProducerId for {id} kept failing with a retriable error");
     }
 
-    /// Records without a producer.
+    /// Produces records without a producer id.
     pub(super) fn plain(&mut self, to: &str, count: i32) -> i64 {
         let batch = batch(Who::NOBODY, -1, count, false);
         produced(self.ask(9, produce(9, None, to, batch))).unwrap()
     }
 
-    /// An idempotent batch.
+    /// Produces an idempotent batch.
     pub(super) fn write(
         &mut self,
         to: &str,
@@ -399,7 +401,7 @@ impl Bench {
         produced(self.ask(12, produce(12, None, to, batch)))
     }
 
-    /// A transactional batch.
+    /// Produces a transactional batch.
     pub(super) fn write_in(
         &mut self,
         version: i16,
@@ -413,7 +415,7 @@ impl Bench {
         produced(self.ask(version, produce(version, Some(id), to, batch)))
     }
 
-    /// A transactional batch with what its flavour wants before it.
+    /// Produces a transactional batch, after AddPartitionsToTxn if `flavour` requires it.
     pub(super) fn write_as(
         &mut self,
         flavour: Flavour,
@@ -440,7 +442,7 @@ impl Bench {
         offsets_added(self.ask(version, add_offsets(id, who, group)))
     }
 
-    /// TxnOffsetCommit without a member.
+    /// Sends TxnOffsetCommit without a member id.
     pub(super) fn txn_offset(
         &mut self,
         version: i16,
@@ -453,7 +455,7 @@ impl Bench {
         txn_offsets(self.ask(version, txn_offset(id, who, group, to, offset, "")))
     }
 
-    /// Stages an offset with what its flavour wants before it.
+    /// Commits an offset in a transaction, after AddOffsetsToTxn if `flavour` requires it.
     pub(super) fn stage(
         &mut self,
         flavour: Flavour,
@@ -472,7 +474,7 @@ impl Bench {
         self.txn_offset(flavour.offsets, id, who, group, to, offset)
     }
 
-    /// EndTxn; who the producer is afterwards.
+    /// Sends EndTxn and returns the producer id and epoch to use afterwards.
     pub(super) fn end(
         &mut self,
         version: i16,
@@ -488,7 +490,7 @@ impl Bench {
         Ok(after)
     }
 
-    /// EndTxn as a client does it: again while it is loaded or in progress.
+    /// Sends EndTxn and, like a client, retries while the coordinator is loading or busy.
     pub(super) fn end_until(
         &mut self,
         version: i16,
@@ -502,10 +504,10 @@ impl Bench {
                 other => return other,
             }
         }
-        panic!("{id} never ends");
+        panic!("EndTxn for {id} kept failing with a retriable error");
     }
 
-    /// WriteTxnMarkers of one marker for one partition.
+    /// Sends WriteTxnMarkers with one marker for one partition.
     pub(super) fn marker(
         &mut self,
         version: i16,
@@ -537,7 +539,7 @@ impl Bench {
     }
 }
 
-/// A name for something counted.
+/// Returns `prefix` followed by `i`.
 pub(super) fn name(prefix: &str, i: usize) -> String {
     alloc::format!("{prefix}{i}")
 }

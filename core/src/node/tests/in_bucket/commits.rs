@@ -1,4 +1,5 @@
-//! What a transaction waits for, and what nobody hears of before it is in the bucket.
+//! Tests how many PUTs a transaction waits for, and that no result is visible before it is in the
+//! bucket.
 
 use alloc::format;
 use alloc::string::String;
@@ -11,7 +12,8 @@ use crate::node::tests::verbs::{
 
 const CREATION_MS: u64 = 200;
 
-/// Two members and a producer; its coordinator, a partition that this leads, and one of the other's.
+/// Starts two brokers and a producer. Also returns the producer's coordinator, a partition that the
+/// coordinator leads, and one that the other broker leads.
 fn pair() -> (Crowd, Who, i32, [String; 2]) {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(2, &[]);
@@ -19,7 +21,7 @@ fn pair() -> (Crowd, Who, i32, [String; 2]) {
     (crowd, who, node, [node - 1, 2 - node].map(|at| format!("t-{at}")))
 }
 
-/// One transaction; for how many objects in turn it waited.
+/// Runs one transaction and returns the number of sequential PUTs that it waited for.
 fn commit(crowd: &mut Crowd, who: &mut Who, node: i32, to: &str) -> u64 {
     let began = crowd.now.at;
     crowd.write(to, Some("a"), *who, 0).unwrap();
@@ -28,26 +30,30 @@ fn commit(crowd: &mut Crowd, who: &mut Who, node: i32, to: &str) -> u64 {
 }
 
 #[test]
-fn a_transaction_on_its_coordinators_partitions_is_two_objects() {
+fn transaction_on_the_coordinators_partitions_takes_two_puts() {
     let (mut crowd, mut who, node, [own, _]) = pair();
     crowd.creation_ms = CREATION_MS;
     crowd.asked.clear();
     for count in 1..=3 {
         assert_eq!(commit(&mut crowd, &mut who, node, &own), 2);
-        assert_eq!(crowd.read(&own, 0).len(), count, "its marker came with the decision");
+        assert_eq!(
+            crowd.read(&own, 0).len(),
+            count,
+            "the marker is written in the same PUT as the decision"
+        );
     }
     assert_eq!(crowd.count("create", ""), 6);
 }
 
 #[test]
-fn another_members_partition_takes_one_object_more_and_the_next_transaction_waits_for_its_marker() {
+fn transaction_on_another_brokers_partition_takes_three_or_four_puts() {
     let (mut crowd, mut who, node, [_, others]) = pair();
     crowd.creation_ms = CREATION_MS;
     assert_eq!([(); 3].map(|()| commit(&mut crowd, &mut who, node, &others)), [3, 4, 4]);
 }
 
 #[test]
-fn a_hundred_producers_share_their_objects() {
+fn concurrent_producers_share_journal_puts() {
     let (mut crowd, ..) = pair();
     let ids = (0..100).map(|number| format!("p{number}"));
     let all: Vec<_> = ids.map(|id| (crowd.init(&id), crowd.coordinator(&id), id)).collect();
@@ -71,7 +77,7 @@ fn a_hundred_producers_share_their_objects() {
 }
 
 #[test]
-fn nobody_hears_of_a_decision_that_never_reaches_the_bucket() {
+fn decision_that_never_reaches_the_bucket_is_not_visible() {
     let (mut crowd, who, node, both) = pair();
     for to in &both {
         crowd.write(to, Some("a"), who, 0).unwrap();
@@ -87,14 +93,17 @@ fn nobody_hears_of_a_decision_that_never_reaches_the_bucket() {
     assert!(crowd.member(node).was_dismissed(asked));
     crowd.cut_off = None;
     crowd.pass_ms(2_000);
-    assert!(ended(crowd.ask(3 - node, 5, end("a", who, ABORT))).is_ok(), "it was open");
+    assert!(
+        ended(crowd.ask(3 - node, 5, end("a", who, ABORT))).is_ok(),
+        "the transaction was still open"
+    );
     for to in &both {
         assert!(crowd.read(to, 0).is_empty(), "{to}");
     }
 }
 
 #[test]
-fn nobody_is_refused_for_a_fence_that_never_reaches_the_bucket() {
+fn fence_that_never_reaches_the_bucket_rejects_no_request() {
     let (mut crowd, who, node, [own, _]) = pair();
     crowd.cut_off = Some(node);
     crowd.member(node).send(4, init(Some("a"), LONG_MS, Who::NOBODY));

@@ -1,4 +1,4 @@
-//! Members, their bucket, and the requests between them.
+//! An in-memory cluster for tests: the brokers, their bucket and the inter-broker requests.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -23,25 +23,25 @@ use crate::time::{Now, Timestamp};
 use crate::types::{TRANSACTION_STATE_TOPIC, TopicPartition};
 use crate::wire::{Request, Response};
 
-/// Time passes in steps of so many ms.
+/// The clock advances in steps of this many milliseconds.
 const STEP_MS: u64 = 10;
 
 pub(super) struct Crowd {
-    /// By `node.id`, unless a test says otherwise.
+    /// The brokers, keyed by `node.id` unless a test overrides that config.
     pub(super) members: BTreeMap<i32, Bench>,
     pub(super) bucket: Bucket,
-    /// What the bucket was asked for: the kind of operation, and the name.
+    /// The bucket operations performed so far, as (operation, key).
     pub(super) asked: Vec<(&'static str, String)>,
-    /// Bytes that were read from it.
+    /// Number of bytes read from the bucket.
     pub(super) read_bytes: usize,
-    /// How long a creation takes.
+    /// The latency of a conditional PUT.
     pub(super) creation_ms: u64,
-    /// A member that gets no answer from the bucket.
+    /// A broker that cannot reach the bucket.
     pub(super) cut_off: Option<i32>,
-    /// A member whose requests to others, and theirs to it, are never heard of again.
+    /// A broker whose inter-broker requests are dropped in both directions.
     pub(super) alone: Option<i32>,
     pub(super) now: Now,
-    /// The settings of those who join.
+    /// The config changes applied to brokers that start from now on.
     pub(super) settings: fn(&mut BrokerConfig),
     creations: VecDeque<(Timestamp, i32, BucketTicket, BucketOp)>,
     under_way: Vec<(i32, PeerRequestId, i32, RequestId)>,
@@ -72,7 +72,7 @@ impl Crowd {
         crowd
     }
 
-    /// Starts a process.
+    /// Starts a broker without waiting for it to join.
     pub(super) fn begin(&mut self, node: i32) {
         self.lives += 1;
         self.members
@@ -81,7 +81,7 @@ impl Crowd {
 
     pub(super) fn join(&mut self, node: i32) {
         self.begin(node);
-        // One step to read the metadata, and one to end the life before.
+        // One step to read the metadata and one to seal the previous incarnation.
         self.pass_ms(2 * STEP_MS);
         assert!(
             self.members[&node].ready,
@@ -91,7 +91,7 @@ impl Crowd {
         );
     }
 
-    /// SIGTERM.
+    /// Stops a broker cleanly, as on SIGTERM.
     pub(super) fn stop(&mut self, node: i32) {
         self.member(node).input(Input::Stop);
         self.pass_ms(STEP_MS + 4 * self.creation_ms);
@@ -102,7 +102,7 @@ impl Crowd {
         self.members.get_mut(&node).unwrap()
     }
 
-    /// Does what the members ask for until they ask no more.
+    /// Handles the brokers' cluster outputs until none is left.
     fn settle(&mut self) {
         loop {
             let mut moved = false;
@@ -157,7 +157,7 @@ impl Crowd {
                 let sent = self.members.get_mut(&to).map(|it| it.send_over(99, version, *request));
                 self.under_way.push((node, id, to, sent.unwrap_or(RequestId(0))));
             }
-            other => panic!("the bucket takes the place of this: {other:?}"),
+            other => panic!("unexpected output from a broker that uses a bucket: {other:?}"),
         }
     }
 
@@ -174,12 +174,12 @@ impl Crowd {
         self.tell(node, ClusterInput::Bucket { ticket, result });
     }
 
-    /// How often the bucket was asked for something of names that begin so.
+    /// Returns the number of `op` operations on keys with the given prefix.
     pub(super) fn count(&self, op: &str, front: &str) -> usize {
         self.asked.iter().filter(|(name, key)| *name == op && key.starts_with(front)).count()
     }
 
-    /// Bytes of the objects in a folder.
+    /// Returns the total size of the objects under a prefix.
     pub(super) fn bytes(&self, folder: &str) -> usize {
         self.bucket.in_folder(folder).map(|(_, bytes)| bytes.len()).sum()
     }
@@ -193,7 +193,7 @@ impl Crowd {
         }
     }
 
-    /// Asks a member, and lets time pass until it has answered.
+    /// Sends a request to a broker and advances the clock until it responds.
     pub(super) fn ask(&mut self, node: i32, version: i16, request: Request) -> Response {
         let id = self.member(node).send(version, request);
         self.answer(node, id)
@@ -207,10 +207,10 @@ impl Crowd {
             }
             self.pass_ms(STEP_MS);
         }
-        panic!("no answer");
+        panic!("timed out waiting for the response");
     }
 
-    /// Creates the topic `t` through the last member.
+    /// Creates the topic `t` through the broker with the highest id.
     pub(super) fn create(&mut self, partitions: i32, configs: &[(&str, &str)]) {
         let node = *self.members.keys().next_back().unwrap();
         let response = self.ask(node, 7, create_topics("t", partitions, configs));
@@ -218,17 +218,20 @@ impl Crowd {
         assert_eq!(data.topics[0].error_code, 0, "{:?}", data.topics[0].error_message);
     }
 
-    /// Who leads a partition, as the first member has it that reaches the bucket.
+    /// Returns the leader of a partition, according to the first broker that can reach the bucket.
     pub(super) fn leader(&self, to: &str) -> i32 {
         let (topic, partition) = split(to);
         let (_, member) =
             self.members.iter().find(|(node, _)| Some(**node) != self.cut_off).unwrap();
         let broker = &member.node.broker;
         let id = broker.meta.partition_id(&TopicPartition::new(topic, partition));
-        broker.leader_of(id.expect("it is known")).expect("somebody leads it").node
+        broker
+            .leader_of(id.expect("the partition exists"))
+            .expect("the partition has a leader")
+            .node
     }
 
-    /// Writes one record; its offset.
+    /// Produces one record and returns its offset.
     pub(super) fn write(
         &mut self,
         to: &str,
@@ -240,7 +243,8 @@ impl Crowd {
         produced(self.ask(self.leader(to), 12, request))
     }
 
-    /// A Produce of one record of so many bytes, with the time of now; without bytes it is a tombstone.
+    /// Builds a Produce of one record with the current timestamp and a value of `bytes` bytes. If
+    /// `bytes` is 0, the record is a tombstone.
     pub(super) fn record(&self, to: &str, key: i64, bytes: usize) -> Request {
         let mut batch = BatchBuilder::new(self.now.wall_ms);
         let value = alloc::vec![b'x'; bytes];
@@ -248,12 +252,12 @@ impl Crowd {
         produce(12, None, to, Screened::Batch(batch.build()))
     }
 
-    /// Writes such a record; its offset.
+    /// Produces a record built by [`Crowd::record`] and returns its offset.
     pub(super) fn put(&mut self, to: &str, key: i64, bytes: usize) -> i64 {
         produced(self.ask(self.leader(to), 12, self.record(to, key, bytes))).unwrap()
     }
 
-    /// The offsets of the records that a reader of committed ones gets from an offset on.
+    /// Returns the offsets that a `read_committed` consumer sees, starting at `from`.
     pub(super) fn read(&mut self, to: &str, mut from: i64) -> Vec<i64> {
         let mut all = Vec::new();
         loop {
@@ -267,7 +271,7 @@ impl Crowd {
         }
     }
 
-    /// The member that coordinates a transactional id.
+    /// Returns the coordinator of a transactional id.
     pub(super) fn coordinator(&mut self, id: &str) -> i32 {
         let node = *self.members.keys().find(|node| Some(**node) != self.cut_off).unwrap();
         self.ask(node, 4, find_coordinator(id, 1));

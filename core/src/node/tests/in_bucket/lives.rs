@@ -1,4 +1,4 @@
-//! Members come, go, die and are cut off.
+//! Tests brokers that join, leave, crash or lose connectivity.
 
 use alloc::format;
 use alloc::string::String;
@@ -11,11 +11,11 @@ use crate::node::tests::looks::{COMMITTED, fetch_request};
 use crate::node::tests::verbs::{COMMIT, create_topics, end, ended, produced};
 use crate::wire::Request;
 
-/// A lease, its tenth, and the time between two looks.
+/// The time to detect a failed broker: the lease, a 10% margin, and one poll interval.
 const NOTICED_MS: u64 = 7_200;
 
 #[test]
-fn what_a_member_acknowledged_is_there_when_others_lead_after_it_died() {
+fn acknowledged_writes_survive_failover_after_a_broker_crash() {
     let mut crowd = Crowd::start(&[1, 2, 3]);
     crowd.create(3, &[]);
     let who = crowd.init("a");
@@ -24,7 +24,7 @@ fn what_a_member_acknowledged_is_there_when_others_lead_after_it_died() {
     crowd.members.remove(&dead);
     crowd.pass_ms(NOTICED_MS);
     assert_ne!(crowd.leader("t-2"), dead);
-    assert_eq!(crowd.write("t-2", Some("a"), who, 0), Ok(0), "it is known to be there");
+    assert_eq!(crowd.write("t-2", Some("a"), who, 0), Ok(0), "the retry is deduplicated");
     assert_eq!(crowd.write("t-2", Some("a"), who, 1), Ok(1));
     let node = crowd.coordinator("a");
     assert!(ended(crowd.ask(node, 5, end("a", who, COMMIT))).is_ok());
@@ -32,7 +32,7 @@ fn what_a_member_acknowledged_is_there_when_others_lead_after_it_died() {
 }
 
 #[test]
-fn a_member_that_is_cut_off_sends_its_clients_elsewhere_and_joins_again() {
+fn broker_cut_off_from_the_bucket_disconnects_clients_and_rejoins() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(2, &[]);
     assert_eq!((crowd.leader("t-0"), crowd.put("t-0", 0, 1)), (1, 0));
@@ -45,12 +45,16 @@ fn a_member_that_is_cut_off_sends_its_clients_elsewhere_and_joins_again() {
     assert_eq!(crowd.put("t-0", 0, 1), 1);
     crowd.cut_off = None;
     crowd.pass_ms(10_000);
-    assert_eq!(crowd.leader("t-0") + crowd.leader("t-1"), 3, "it leads one of them again");
+    assert_eq!(
+        crowd.leader("t-0") + crowd.leader("t-1"),
+        3,
+        "broker 1 leads one of the partitions again"
+    );
     assert_eq!(crowd.read("t-0", 0), [0, 1]);
 }
 
 #[test]
-fn what_waits_for_a_bucket_that_is_away_is_bounded() {
+fn backlog_is_bounded_while_the_bucket_is_unreachable() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1, &[]);
     crowd.cut_off = Some(1);
@@ -65,7 +69,7 @@ fn what_waits_for_a_bucket_that_is_away_is_bounded() {
 }
 
 #[test]
-fn a_machine_that_was_suspended_answers_nothing_from_memory() {
+fn suspended_broker_does_not_respond_from_stale_state() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(1, &[]);
     let mut asleep = crowd.members.remove(&1).unwrap();
@@ -79,7 +83,7 @@ fn a_machine_that_was_suspended_answers_nothing_from_memory() {
 }
 
 #[test]
-fn the_first_seal_of_a_life_stays_when_the_metadata_name_a_second_one() {
+fn first_seal_is_kept_when_the_metadata_records_a_second() {
     let mut crowd = Crowd::start(&[1, 2, 3]);
     let journal = |crowd: &Crowd, life: &str| -> Vec<String> {
         let keys = crowd.bucket.objects.keys();
@@ -91,7 +95,8 @@ fn the_first_seal_of_a_life_stays_when_the_metadata_name_a_second_one() {
     lives.sort();
     crowd.members.remove(&2);
     crowd.stop(3);
-    // A watcher that did not live to say so has sealed it, and an object that was on its way came after.
+    // A monitoring broker sealed the journal and crashed before recording that. An in-flight PUT
+    // then landed after the seal.
     let (first, seal) =
         (journal(&crowd, &lives[1]).remove(0), journal(&crowd, &lives[2]).remove(1));
     let name = |number| format!("{}{number}", &first[..first.len() - 1]);
@@ -103,7 +108,7 @@ fn the_first_seal_of_a_life_stays_when_the_metadata_name_a_second_one() {
 }
 
 #[test]
-fn a_member_that_no_other_reaches_leads_nothing_until_they_do() {
+fn unreachable_broker_leads_nothing_until_it_is_reachable() {
     let mut crowd = Crowd::start(&[1, 2, 3]);
     crowd.create(3, &[]);
     let who = crowd.init("a");
@@ -116,7 +121,7 @@ fn a_member_that_no_other_reaches_leads_nothing_until_they_do() {
     ended(crowd.ask(node, 5, end("a", who, COMMIT))).unwrap();
     crowd.pass_ms(NOTICED_MS);
     for to in ["t-0", "t-1", "t-2"] {
-        assert_eq!(crowd.read(to, 0), [0], "its marker has come");
+        assert_eq!(crowd.read(to, 0), [0], "the marker was written");
     }
     assert_eq!(crowd.member(alone).node.view().partitions().count(), 0);
     crowd.alone = None;
@@ -125,7 +130,7 @@ fn a_member_that_no_other_reaches_leads_nothing_until_they_do() {
 }
 
 #[test]
-fn who_is_left_when_the_others_die_does_not_step_aside() {
+fn last_surviving_broker_keeps_its_leadership() {
     let mut crowd = Crowd::start(&[1, 2, 3]);
     crowd.create(1, &[]);
     crowd.pass_ms(3_000);
@@ -137,7 +142,7 @@ fn who_is_left_when_the_others_die_does_not_step_aside() {
 }
 
 #[test]
-fn who_stops_hands_over_a_thousand_partitions_with_a_few_requests() {
+fn stopping_broker_hands_over_1000_partitions_in_few_requests() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1_000, &[]);
     let all = || (0..1_000).map(|at| format!("t-{at}"));
@@ -150,7 +155,7 @@ fn who_stops_hands_over_a_thousand_partitions_with_a_few_requests() {
 }
 
 #[test]
-fn a_second_process_with_an_id_waits_until_the_first_is_silent() {
+fn second_process_with_the_same_node_id_waits_for_the_first_to_fail() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1, &[]);
     crowd.settings = |config| config.node_id = 1;
@@ -167,37 +172,37 @@ fn a_second_process_with_an_id_waits_until_the_first_is_silent() {
 }
 
 #[test]
-fn a_bucket_that_creates_what_exists_is_refused() {
+fn bucket_that_ignores_conditional_puts_is_rejected() {
     let mut crowd = Crowd::start(&[]);
     crowd.begin(1);
     for _ in 0..2 {
         let Some(ClusterOutput::Bucket { ticket, .. }) = crowd.member(1).wanted.pop() else {
-            panic!("it asks nothing")
+            panic!("expected a bucket operation")
         };
         crowd.tell(1, ClusterInput::Bucket { ticket, result: Ok(BucketOutcome::Done) });
     }
     crowd.pass_ms(1_000);
-    assert!(!crowd.member(1).ready && crowd.member(1).faults[0].contains("exists already"));
+    assert!(!crowd.member(1).ready && crowd.member(1).faults[0].contains("overwrote an existing"));
 }
 
 #[test]
-fn a_bucket_with_somebody_elses_objects_is_refused() {
+fn bucket_with_foreign_objects_is_rejected() {
     let mut crowd = Crowd::start(&[]);
     crowd.bucket.objects.insert(format!("metadata/{:020}", 0), "a stranger's".into());
     crowd.begin(1);
     crowd.pass_ms(1_000);
-    assert!(!crowd.member(1).ready && crowd.member(1).faults[0].contains("not of Verdict"));
+    assert!(!crowd.member(1).ready && crowd.member(1).faults[0].contains("not a Verdict object"));
     assert_eq!(crowd.bucket.objects.len(), 1);
 }
 
 #[test]
-fn a_start_reads_few_objects_however_many_changes_there_were() {
+fn startup_reads_few_objects_regardless_of_metadata_history() {
     let mut crowd = Crowd::start(&[1]);
     for number in 0..400 {
         crowd.ask(1, 7, create_topics(&format!("t{number}"), 1, &[]));
     }
     for (node, reads_max) in [(2, 60), (3, 400), (4, 60)] {
-        // Who misses a volume writes it.
+        // A broker that finds a bundle missing writes it.
         crowd.bucket.objects.retain(|key, _| node != 3 || *key != format!("volumes/{:020}", 1));
         crowd.asked.clear();
         crowd.join(node);
@@ -207,12 +212,12 @@ fn a_start_reads_few_objects_however_many_changes_there_were() {
 }
 
 #[test]
-fn a_member_that_is_sealed_while_it_stops_keeps_no_timer_for_its_own_seal() {
+fn broker_sealed_during_shutdown_keeps_no_timer_for_its_own_seal() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.pass_ms(100);
     crowd.member(1).input(crate::io::Input::Stop);
     let Some(ClusterOutput::Bucket { ticket, .. }) = crowd.member(1).wanted.pop() else {
-        panic!("it seals itself");
+        panic!("expected the PUT of the broker's own seal");
     };
     crowd.pass_ms(NOTICED_MS + 2_000);
     crowd.tell(1, ClusterInput::Bucket { ticket, result: Err(crate::cluster::BucketSilent) });

@@ -1,4 +1,4 @@
-//! What logs take in the bucket and on a member's disk, and what reading them costs.
+//! Tests the space that logs use in the bucket and on local disk, and the cost of reading them.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::crowd::Crowd;
 use crate::node::tests::verbs::{ABORT, COMMIT, delete_records, delete_topics, end, ended};
 
-/// Long enough for a log to be looked at, written anew, and rid of its old objects.
+/// Enough time for a log to be checked and rewritten, and for its old objects to be deleted.
 const UPKEEP_MS: u64 = 60_000;
 const COMPACTED: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
@@ -16,14 +16,14 @@ fn fill(crowd: &mut Crowd, records: i64, bytes: usize) {
 }
 
 #[test]
-fn a_cluster_that_was_off_has_everything_when_it_is_back() {
+fn full_cluster_restart_loses_no_records() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1, &[]);
     crowd.asked.clear();
     fill(&mut crowd, 600, 1);
     crowd.pass_ms(6_000);
     assert!(crowd.bucket.objects.len() < 300, "checkpoints keep the journal short");
-    assert_eq!(crowd.count("create", "metadata/"), 0, "the metadata do not grow by records");
+    assert_eq!(crowd.count("create", "metadata/"), 0, "producing does not grow the metadata");
     for offset in 600..603 {
         crowd.join(1);
         assert_eq!(crowd.put("t-0", 0, 1), offset);
@@ -31,7 +31,7 @@ fn a_cluster_that_was_off_has_everything_when_it_is_back() {
 }
 
 #[test]
-fn a_takeover_reads_no_piece_and_a_consumer_reads_each_once() {
+fn takeover_reads_no_remote_segment_and_a_consumer_reads_each_once() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1, &[]);
     fill(&mut crowd, 1_000, 10_000);
@@ -44,20 +44,23 @@ fn a_takeover_reads_no_piece_and_a_consumer_reads_each_once() {
 }
 
 #[test]
-fn the_data_directory_stays_within_its_bound_and_all_can_be_read() {
+fn data_directory_stays_within_the_cache_limit() {
     let mut crowd = Crowd::with(&[1], |config| config.verdict_bucket_cache_bytes = 2 << 20);
     crowd.create(3, &[]);
     for key in 0..1_500 {
         crowd.put(&format!("t-{}", key % 3), key, 10_000);
         let bytes = crowd.member(1).node.broker.store.segment_bytes();
-        assert!(bytes < (2 << 20) + 2_200_000, "{bytes}: two journals more");
+        assert!(
+            bytes < (2 << 20) + 2_200_000,
+            "{bytes} bytes exceed the cache limit plus two journals"
+        );
     }
     assert!(crowd.read("t-1", 0).into_iter().eq(0..500));
     assert!((5_000_000..5_100_000).contains(&crowd.member(1).log_bytes("t")));
 }
 
 #[test]
-fn small_objects_of_a_log_become_large_ones() {
+fn small_remote_segments_are_merged() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1, &[]);
     for _ in 0..40 {
@@ -71,7 +74,7 @@ fn small_objects_of_a_log_become_large_ones() {
 }
 
 #[test]
-fn records_that_are_deleted_leave_the_bucket() {
+fn deleted_records_are_removed_from_the_bucket() {
     for (retention_ms, below) in [("-1", 300), ("1000", 0)] {
         let mut crowd = Crowd::with(&[1], |config| config.verdict_bucket_cache_bytes = 0);
         crowd.create(1, &[("retention.ms", retention_ms)]);
@@ -85,7 +88,7 @@ fn records_that_are_deleted_leave_the_bucket() {
 }
 
 #[test]
-fn a_topic_that_is_deleted_while_its_leader_is_dead_leaves_the_bucket() {
+fn topic_deleted_while_its_leader_is_down_is_removed_from_the_bucket() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(1, &[]);
     fill(&mut crowd, 300, 10_000);
@@ -96,7 +99,7 @@ fn a_topic_that_is_deleted_while_its_leader_is_dead_leaves_the_bucket() {
 }
 
 #[test]
-fn a_log_of_many_pieces_is_compacted_for_its_leader_and_for_the_next() {
+fn compaction_of_many_remote_segments_survives_a_leader_change() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1, &COMPACTED);
     (0..3).for_each(|_| fill(&mut crowd, 200, 10_000));
@@ -109,7 +112,7 @@ fn a_log_of_many_pieces_is_compacted_for_its_leader_and_for_the_next() {
 }
 
 #[test]
-fn compaction_goes_by_the_topics_own_times() {
+fn compaction_respects_the_topic_lag_and_tombstone_retention() {
     let mut crowd = Crowd::start(&[1]);
     let times = [("min.compaction.lag.ms", "70000"), ("delete.retention.ms", "1000")];
     crowd.create(1, &[&COMPACTED[..], &times].concat());
@@ -122,11 +125,11 @@ fn compaction_goes_by_the_topics_own_times() {
     }
     crowd.put("t-0", 3, 1);
     crowd.pass_ms(2 * UPKEEP_MS);
-    assert_eq!(crowd.read("t-0", 0), [2, 3], "the tombstone has gone");
+    assert_eq!(crowd.read("t-0", 0), [2, 3], "the tombstone was removed");
 }
 
 #[test]
-fn a_log_that_always_has_an_open_transaction_is_compacted_up_to_that() {
+fn log_that_always_has_an_open_transaction_is_compacted_up_to_it() {
     let mut crowd = Crowd::start(&[1]);
     crowd.create(1, &COMPACTED);
     let mut who = crowd.init("a");
@@ -141,7 +144,7 @@ fn a_log_that_always_has_an_open_transaction_is_compacted_up_to_that() {
 }
 
 #[test]
-fn a_compacted_log_that_is_handed_over_again_and_again_loses_nothing_and_leaves_nothing() {
+fn repeated_handover_of_a_compacted_log_loses_and_leaks_nothing() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(1, &COMPACTED);
     for round in 0..20 {

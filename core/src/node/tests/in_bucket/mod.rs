@@ -1,4 +1,4 @@
-//! Members that keep their logs in a bucket, and nothing else between them but requests.
+//! Tests of clustered brokers that share only a bucket and inter-broker requests.
 
 mod commits;
 mod crowd;

@@ -1,4 +1,4 @@
-//! What is changed through one member, and who leads after it.
+//! Tests admin operations sent to one broker, and the resulting leadership.
 
 use alloc::vec::Vec;
 use alloc::{format, vec};
@@ -20,7 +20,7 @@ use crate::node::tests::verbs::{
 use crate::types::CONSUMER_OFFSETS_TOPIC;
 use crate::wire::{Request, Response};
 
-/// Assigns `t-0`.
+/// Reassigns `t-0`, or cancels its reassignment if `replicas` is `None`.
 fn assign(crowd: &mut Crowd, replicas: Option<Vec<i32>>) -> ErrorCode {
     let partitions = vec![ReassignablePartition { replicas, ..Default::default() }];
     let topics = vec![ReassignableTopic { name: text("t"), partitions, ..Default::default() }];
@@ -30,7 +30,7 @@ fn assign(crowd: &mut Crowd, replicas: Option<Vec<i32>>) -> ErrorCode {
     data.responses[0].partitions[0].error_code.into()
 }
 
-/// The leader of `t-0`, its replicas, and those in sync. The topic is created if need be.
+/// Returns the leader, replicas and ISR of `t-0`. Auto-creates the topic if necessary.
 fn described(crowd: &mut Crowd) -> (i32, Vec<i32>, Vec<i32>) {
     let topics = Some(vec![MetadataRequestTopic { name: Some(text("t")), ..Default::default() }]);
     let data =
@@ -41,7 +41,8 @@ fn described(crowd: &mut Crowd) -> (i32, Vec<i32>, Vec<i32>) {
     (partition.leader_id, partition.replica_nodes, partition.isr_nodes)
 }
 
-/// Elects the preferred leader of every partition; the codes of those that had another.
+/// Runs a preferred leader election for all partitions. Returns the error codes of those that were
+/// not led by their preferred leader.
 fn elect(crowd: &mut Crowd) -> Vec<ErrorCode> {
     let data = ElectLeadersRequestData { topic_partitions: None, ..Default::default() };
     let response = crowd.ask(1, 2, Request::ElectLeaders(data));
@@ -58,7 +59,7 @@ fn is_being_reassigned(crowd: &mut Crowd) -> bool {
 }
 
 #[test]
-fn a_new_topic_is_served_by_all_members_when_its_creation_is_answered() {
+fn new_topic_is_served_by_all_brokers_once_create_topics_responds() {
     let mut crowd = Crowd::start(&[1, 2, 3]);
     let before = crowd.now;
     crowd.create(6, &[]);
@@ -66,16 +67,16 @@ fn a_new_topic_is_served_by_all_members_when_its_creation_is_answered() {
         let to = format!("t-{at}");
         assert_eq!((crowd.leader(&to), crowd.put(&to, 0, 1)), (leader, 0));
     }
-    assert_eq!(crowd.now, before, "nobody has waited for a look at the bucket");
+    assert_eq!(crowd.now, before, "no broker waited for a metadata poll");
 }
 
 #[test]
-fn who_makes_a_topic_by_asking_for_it_is_told_its_leader() {
+fn auto_created_topic_has_a_leader_in_the_metadata_response() {
     assert_eq!(described(&mut Crowd::start(&[1, 2])), (1, vec![1], vec![1]));
 }
 
 #[test]
-fn a_topic_that_all_members_create_at_once_is_created_once() {
+fn topic_created_concurrently_by_all_brokers_is_created_once() {
     let mut crowd = Crowd::start(&[1, 2, 3]);
     let before = crowd.bucket.in_folder("metadata").count();
     for member in crowd.members.values_mut() {
@@ -86,7 +87,7 @@ fn a_topic_that_all_members_create_at_once_is_created_once() {
 }
 
 #[test]
-fn offsets_go_with_their_topic_whoever_has_led_it() {
+fn topic_deletion_removes_offsets_held_by_another_broker() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(2, &[]);
     crowd.ask(1, 4, find_coordinator("g", 0));
@@ -103,7 +104,7 @@ fn offsets_go_with_their_topic_whoever_has_led_it() {
 }
 
 #[test]
-fn a_partition_goes_to_the_first_of_its_replicas_that_is_there() {
+fn partition_is_led_by_its_first_live_replica() {
     let mut crowd = Crowd::start(&[1, 2, 3]);
     crowd.create(1, &[]);
     crowd.put("t-0", 0, 1);
@@ -119,7 +120,7 @@ fn a_partition_goes_to_the_first_of_its_replicas_that_is_there() {
 }
 
 #[test]
-fn a_partition_whose_replicas_are_gone_is_led_by_another_until_its_assignment_is_cancelled() {
+fn partition_without_live_replicas_is_reassigning_until_cancelled() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(1, &[]);
     assign(&mut crowd, Some(vec![2]));
@@ -135,7 +136,7 @@ fn a_partition_whose_replicas_are_gone_is_led_by_another_until_its_assignment_is
 }
 
 #[test]
-fn two_busy_partitions_of_one_member_part_and_stay_apart() {
+fn two_busy_partitions_are_moved_to_separate_brokers_once() {
     let mut crowd = Crowd::start(&[1, 2]);
     crowd.create(4, &[]);
     let mut leaders = Vec::new();

@@ -1,11 +1,11 @@
-//! What grows with members and with partitions, counted.
+//! Tests how the number of bucket requests scales with brokers and partitions.
 
 use alloc::format;
 use alloc::vec::Vec;
 
 use super::crowd::Crowd;
 
-/// Requests of all members together, and the bytes that they read.
+/// The bucket requests of all brokers together, and the bytes that they read.
 #[derive(Debug)]
 struct Cost {
     creations: usize,
@@ -27,7 +27,7 @@ fn cost_of(crowd: &mut Crowd, deed: impl FnOnce(&mut Crowd)) -> Cost {
     }
 }
 
-/// Members at rest, with a record of 100 bytes in each partition.
+/// Starts an idle cluster with one 100-byte record in each partition.
 fn at_rest(members: i32, partitions: i32) -> Crowd {
     let nodes: Vec<_> = (1..=members).collect();
     let mut crowd = Crowd::with(&nodes, |config| config.verdict_journal_bytes = 64 << 20);
@@ -43,7 +43,7 @@ fn let_one_die(crowd: &mut Crowd) {
 }
 
 #[test]
-fn what_an_idle_member_asks_of_the_bucket_does_not_grow_with_their_number() {
+fn idle_bucket_requests_per_broker_do_not_grow_with_cluster_size() {
     for members in [4, 40] {
         let mut crowd = at_rest(members, 1);
         let cost = cost_of(&mut crowd, |crowd| crowd.pass_ms(20_000));
@@ -54,14 +54,14 @@ fn what_an_idle_member_asks_of_the_bucket_does_not_grow_with_their_number() {
 }
 
 #[test]
-fn a_death_takes_no_request_for_each_partition() {
+fn failover_does_not_need_a_request_per_partition() {
     let cost = cost_of(&mut at_rest(3, 3_000), let_one_die);
     assert!(cost.creations < 30 && cost.lists < 100 && cost.reads < 700, "{cost:?}");
     assert!(cost.read_bytes < 1 << 20, "{cost:?}");
 }
 
 #[test]
-fn members_hand_a_newcomer_its_share_without_racing_each_other() {
+fn rebalancing_to_a_new_broker_causes_few_metadata_conflicts() {
     let mut crowd = at_rest(15, 240);
     crowd.join(16);
     crowd.asked.clear();
@@ -72,12 +72,12 @@ fn members_hand_a_newcomer_its_share_without_racing_each_other() {
 
 #[test]
 #[ignore = "prints the table of docs/manual/cluster-sizes.md"]
-fn what_grows() {
+fn print_bucket_request_costs() {
     for (members, partitions) in [(10, 1_000), (10, 10_000), (100, 10_000)] {
         let mut crowd = at_rest(members, partitions);
-        std::println!("{members} members, {partitions} partitions");
+        std::println!("{members} brokers, {partitions} partitions");
         std::println!("  10 s: {:?}", cost_of(&mut crowd, |crowd| crowd.pass_ms(10_000)));
-        std::println!("  10 s after a death: {:?}", cost_of(&mut crowd, let_one_die));
-        std::println!("  a start: {:?}", cost_of(&mut crowd, |crowd| crowd.join(1)));
+        std::println!("  10 s after a crash: {:?}", cost_of(&mut crowd, let_one_die));
+        std::println!("  startup: {:?}", cost_of(&mut crowd, |crowd| crowd.join(1)));
     }
 }

@@ -1,4 +1,4 @@
-//! A simulated broker: a node, its disk, its clock, its end of the connections.
+//! A simulated broker: a node with its disk, its clock and its side of each connection.
 
 mod deaths;
 mod of_several;
@@ -32,10 +32,11 @@ use crate::history::Event;
 use crate::marks;
 use crate::trace::{What, hash_bytes, mix};
 
-/// One request that waits its turn: a connection hands them over one at a time.
+/// A queued request (correlation id, version, body). A connection passes one request at a time to
+/// the node.
 type Waiting = (u32, i16, Box<Request>);
 
-/// How far a node is with stopping in order.
+/// The progress of a clean shutdown.
 #[derive(Clone, Copy, Debug, Default)]
 enum Stopping {
     #[default]
@@ -50,8 +51,8 @@ struct Connection {
     waiting: VecDeque<Waiting>,
 }
 
-/// Leaves of a write to the journal the first frames: a frame's length is at its byte 4, without
-/// the 36 bytes of its header.
+/// Truncates a journal write to its first `frames` frames. The length of a frame is at byte 4 and
+/// excludes the 36-byte header.
 fn tear(op: &mut FileOp, frames: u64) {
     let FileOp::Write { data, .. } = op else { return };
     let all: Vec<u8> = data.iter().flat_map(|part| part.iter().copied()).collect();
@@ -63,40 +64,44 @@ fn tear(op: &mut FileOp, frames: u64) {
     *data = vec![all[..end.min(all.len())].to_vec().into()];
 }
 
-/// Whether the protocol protects a request from arriving after its sender has gone on. EndTxn and
-/// TxnOffsetCommit of old would end, or join, the next transaction of the same epoch (what KIP-890
-/// repairs), AddPartitionsToTxn and AddOffsetsToTxn would begin one, OffsetCommit would put an
-/// older offset back, and ConsumerGroupHeartbeat would join, leave, or let go of partitions again.
+/// Returns whether the protocol makes a request safe to deliver after its sender has moved on.
+///
+/// Older versions of EndTxn and TxnOffsetCommit would end or join the next transaction of the same
+/// epoch (fixed by KIP-890). AddPartitionsToTxn and AddOffsetsToTxn would begin a transaction,
+/// OffsetCommit would restore an older offset, and ConsumerGroupHeartbeat would join, leave or
+/// release partitions again.
 pub(super) fn is_protected(request: &Request, version: i16) -> bool {
     match request {
         Request::EndTxn(_) | Request::TxnOffsetCommit(_) => version >= 5,
-        // Of brokers: they add with the epoch of the transaction, or only look.
+        // Version 4 and later is sent by brokers, which add with the transaction's epoch or only
+        // verify.
         Request::AddPartitionsToTxn(_) => version >= 4,
         Request::AddOffsetsToTxn(_) | Request::OffsetCommit(_) => false,
-        // Of a transaction below version 2, or without the version, the leader cannot be strict.
+        // The leader can validate the epoch strictly only if the marker carries transaction version
+        // 2 or later.
         Request::WriteTxnMarkers(request) => {
             version >= 2 && request.markers.iter().all(|marker| marker.transaction_version >= 2)
         }
-        // A late one moves a level again that has been moved back meanwhile.
+        // A late UpdateFeatures would change a feature level that has since been changed back.
         Request::ConsumerGroupHeartbeat(_) | Request::UpdateFeatures(_) => false,
-        // Or a right is given again that was taken.
+        // A late request would undo a later ACL change.
         Request::CreateAcls(_) | Request::DeleteAcls(_) => false,
         _ => true,
     }
 }
 
-/// What a broker is to the others.
+/// The deployment mode of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// There are none.
+    /// A standalone broker.
     Sole,
-    /// The world says who leads what, and keeps the logs.
+    /// A clustered broker. The world assigns the leaders and stores the logs.
     Member,
-    /// All of them keep their logs in a bucket.
+    /// A clustered broker that stores its logs in a bucket.
     InBucket,
 }
 
-/// A broker.
+/// A simulated broker.
 #[derive(Clone, Debug)]
 pub(super) struct Broker {
     pub(super) index: usize,
@@ -105,56 +110,58 @@ pub(super) struct Broker {
     pub(super) life: u32,
     pub(super) ready: bool,
     pub(super) faulted: Option<String>,
-    /// Where power may be lost: its turns.
+    /// Tracks when turns were created, in worlds with power loss.
     turns: Turns,
-    /// A write to the journal failed in this life: what it left there may turn up in the next one.
+    /// Whether a journal write failed in this incarnation. The next one may still recover the data
+    /// of that write.
     journal_failed: bool,
     pub(super) inputs: u64,
     config: BrokerConfig,
-    /// How clients call themselves.
+    /// The client id of all requests.
     client_id: Arc<str>,
     role: Role,
-    /// Bits of its disk, which is not the only copy, have turned.
+    /// Whether the disk has bit rot. Only set for clustered brokers, whose disk is not the only
+    /// copy.
     has_rot: bool,
-    /// `group.max.size` from the second life on.
+    /// `group.max.size` from the second incarnation on.
     later_group_size: Option<i32>,
-    /// Properties that every second life has otherwise.
+    /// Property overrides for every second incarnation.
     later: Vec<(String, String)>,
-    /// What is persisted in this life is durable.
+    /// Whether this incarnation uses `durability=fsync`, so that persisted data is durable.
     syncs: bool,
     started_us: u64,
     wall_jump_ms: i64,
     highest_jump_ms: i64,
-    /// When the node wants its next tick, as of its last input.
+    /// The node's next timeout, as of its last input.
     due: Option<Timestamp>,
     tick_at_us: Option<u64>,
     ticks_in_a_row: (u64, u32),
     paused_until_us: u64,
     conns: BTreeMap<ConnId, Connection>,
-    /// Requests that wait their turn, on all connections.
+    /// The number of queued requests on all connections.
     waiting: usize,
     requests: BTreeMap<RequestId, (ConnId, u32, &'static str)>,
     next_request: u64,
     inputs_to_live: Option<u64>,
-    /// How many markers cleaning had emptied when it was looked at last.
+    /// The number of markers that compaction had emptied at the last check.
     emptied: u64,
-    /// Cleaning emptied one in this life, and the node is to die of that.
+    /// Whether a crash is scheduled because compaction emptied a marker in this incarnation.
     dies_cleaned: bool,
-    /// The next death is one of the machine.
+    /// Whether the next crash is a power loss.
     loses_power_next: bool,
     marks_seen: u64,
     crash_when_done: Option<(Ticket, u64)>,
     stopping: Stopping,
-    /// What a scenario does to the disk before the next start.
+    /// Disk damage that a scenario applies before the next start.
     pub(super) harms: Vec<Harm>,
-    /// An exam wants the next write to the journal to find no space.
+    /// Set by a conformance check to fail the next journal write with a disk-full error.
     pub(super) fails_next_turn: bool,
 }
 
 impl Broker {
-    /// Broker number `index`.
+    /// Creates the broker with the given index.
     pub(super) fn new(index: usize, mut config: BrokerConfig, role: Role) -> Self {
-        // Every answer is short here.
+        // Simulated responses are small, so lower the threshold to exercise zero-copy fetches.
         config.verdict_sendfile_min_bytes = 1;
         if role != Role::Sole {
             config.node_id = index as i32 + 1;
@@ -201,37 +208,37 @@ impl Broker {
         }
     }
 
-    /// The same, with another `group.max.size` from the second life on.
+    /// Sets the `group.max.size` to use from the second incarnation on.
     pub(super) fn with_later_group_size(mut self, size: Option<i32>) -> Self {
         self.later_group_size = size;
         self
     }
 
-    /// The same, with these properties, which can be set, in every second life.
+    /// Sets the property overrides for every second incarnation. The caller has validated them.
     pub(super) fn with_later(mut self, later: Vec<(String, String)>) -> Self {
         self.later = later;
         self
     }
 
-    /// One of several.
     fn is_member(&self) -> bool {
         self.role != Role::Sole
     }
 
-    /// From the next life on a setting is this one.
+    /// Sets a property for all subsequent incarnations.
     pub(super) fn configure(&mut self, name: &str, value: &str) {
-        set_property(&mut self.config, name, value).expect("an exam knows its settings");
+        set_property(&mut self.config, name, value)
+            .expect("conformance checks use valid properties");
         self.later.retain(|(key, _)| key != name);
         self.later_group_size = None;
     }
 
-    /// It is told to stop, and comes back after that.
+    /// Requests a clean shutdown. The broker restarts afterwards.
     pub(super) fn stop(&mut self, env: &mut Env) {
         self.stopping = Stopping::Asked;
         self.handle(env, Input::Stop);
     }
 
-    /// What its wall clock says, in ms.
+    /// Returns the broker's wall-clock time in ms.
     pub(super) fn wall_ms(&self, env: &Env) -> i64 {
         self.now(env).wall_ms
     }
@@ -247,14 +254,15 @@ impl Broker {
         }
     }
 
-    /// Starts after the death that ended a life, if nothing else has started it.
+    /// Restarts the node after the crash of the given incarnation, unless it has already been
+    /// restarted.
     pub(super) fn restart(&mut self, env: &mut Env, life: u32) {
         if self.life == life && self.node.is_none() {
             self.start(env);
         }
     }
 
-    /// A life begins.
+    /// Starts a new incarnation.
     pub(super) fn start(&mut self, env: &mut Env) {
         self.upgrade(env);
         self.started_us = env.now_us;
@@ -265,7 +273,7 @@ impl Broker {
         self.ready = false;
         self.journal_failed = false;
         if self.faulted.take().is_some() && self.has_rot {
-            self.say(env, || "gets an empty disk for the rotten one".to_owned());
+            self.say(env, || "replaces its corrupt disk with an empty one".to_owned());
             self.disk = SimDisk::default();
             self.has_rot = false;
         }
@@ -275,7 +283,8 @@ impl Broker {
         self.config.entropy =
             (0..4).fold(u128::from(self.life), |all, _| (all << 32) ^ entropy(env));
         if self.role == Role::InBucket {
-            // Its data directory is a cache. No two processes draw the same, dull as they may be.
+            // The data directory is only a cache. Entropy must differ between brokers, even with
+            // default choices.
             self.disk = SimDisk::default();
             self.config.entropy ^= (self.index as u128) << 96;
         }
@@ -291,28 +300,29 @@ impl Broker {
         self.handle(env, Input::Start);
     }
 
-    /// The settings that this life begins with.
+    /// Returns the configuration of the current incarnation.
     fn config_of_life(&self) -> BrokerConfig {
         let mut config = self.config.clone();
         for (key, value) in self.later.iter().filter(|_| self.life.is_multiple_of(2)) {
-            set_property(&mut config, key, value).expect("the world has tried them");
+            set_property(&mut config, key, value)
+                .expect("the overrides were validated in World::new");
         }
         config
     }
 
-    /// Comes back as a newer version, now and then, with what its features allow at most.
+    /// Occasionally upgrades the broker on restart to the highest supported `transaction.version`.
     fn upgrade(&mut self, env: &mut Env) {
         let rate = env.profile.rate(Fault::Upgraded);
         if self.life > 0 && env.choices.chance(Label::Upgrade, rate) {
-            self.say(env, || "comes back with transaction.version 2".to_owned());
+            self.say(env, || "is upgraded to transaction.version 2".to_owned());
             env.profile.set(Fault::Upgraded, 0);
-            // The highest level there is: it cannot be refused.
+            // 2 is the highest supported level, so this cannot fail.
             let _ = self.config.set("verdict.feature.transaction.version", "2");
             env.note_level(2);
         }
     }
 
-    /// Nobody kills this node any more.
+    /// Ends the faults of this broker, and restarts it if it has had a fatal error.
     pub(super) fn heal(&mut self, env: &mut Env) {
         self.inputs_to_live = None;
         if core::mem::replace(&mut self.wall_jump_ms, self.highest_jump_ms) != self.wall_jump_ms {
@@ -324,8 +334,9 @@ impl Broker {
         }
     }
 
-    /// An operator looks at the node, as it may be done at any moment. What hides records from
-    /// read_committed has an owner that can end it, or somebody would have to.
+    /// Reads the node's metrics, as an operator may at any time, and asserts that there is no
+    /// hanging transaction: every producer that holds back the last stable offset is known to the
+    /// coordinator.
     fn watch(&self) {
         let Some(node) = self.node.as_ref().filter(|_| self.ready && !self.is_member()) else {
             return;
@@ -334,18 +345,18 @@ impl Broker {
         for held in &seen.held {
             let is_its = |open: &OpenTransaction| open.producer_id == held.producer.producer_id;
             let has_owner = !seen.knows_transactions || seen.transactions.iter().any(is_its);
-            assert!(has_owner, "nobody will end {held:?}");
+            assert!(has_owner, "hanging transaction, unknown to the coordinator: {held:?}");
         }
     }
 
-    /// The node dies now and comes back after so many microseconds.
+    /// Crashes the node and schedules its restart after `back_after_us`.
     pub(super) fn crash(&mut self, env: &mut Env, back_after_us: u64) {
         self.look_at_turns(env);
         self.watch();
         if self.node.take().is_none() {
             return;
         }
-        self.head(env, Kind::Crash, || format!("dies, back in {back_after_us} us"));
+        self.head(env, Kind::Crash, || format!("crashes, restarts in {back_after_us} us"));
         env.trace.event(env.now_us, What::Life, [0, self.life.into(), back_after_us, 0]);
         env.history.push(env.now_us, 0, Event::Crashed);
         self.ready = false;
@@ -401,7 +412,7 @@ impl Broker {
         self.conns.entry(conn).or_default().busy = Some(id);
         self.say(env, || {
             let about = super::names::request_text(&request);
-            format!("< {api} v{version} of connection {}{about}", conn.0)
+            format!("< {api} v{version} from connection {}{about}", conn.0)
         });
         env.trace.event(
             env.now_us,
@@ -432,7 +443,7 @@ impl Broker {
                 let (at, count) = self.ticks_in_a_row;
                 self.ticks_in_a_row =
                     if at == env.now_us { (at, count + 1) } else { (env.now_us, 1) };
-                assert!(self.ticks_in_a_row.1 < 10_000, "the timer of a node does not move on");
+                assert!(self.ticks_in_a_row.1 < 10_000, "the node's next timeout does not advance");
                 self.handle(env, Input::Tick);
             }
             Some(due) => self.plan_tick(env, due),
@@ -446,7 +457,7 @@ impl Broker {
         if let Err(error) = &result {
             let text = || format!("{} {} fails: {error}", op_name(&op), op_path(&op));
             if *error == FileError::NotFound {
-                // As whoever starts for the first time expects.
+                // Expected on the first start.
                 self.say(env, text);
             } else {
                 self.mark(env, Kind::Fault, text);
@@ -526,13 +537,13 @@ impl Broker {
         self.next_requests(env);
         if stops && !matches!(self.stopping, Stopping::Asked) {
             self.stopping = Stopping::Asked;
-            self.say(env, || "is to stop".to_owned());
+            self.say(env, || "begins a clean shutdown".to_owned());
             self.handle(env, Input::Stop);
         }
     }
 
-    /// What another node would serve, had this one lost power now; in a cluster, what a member
-    /// would that leads from now on.
+    /// Records what a second node would serve if this one lost power now. In a cluster, records
+    /// what a new leader would serve.
     fn recover_beside(&self, env: &mut Env) {
         let wall_ms = self.now(env).wall_ms;
         let events = match (env.bucket(), &env.cluster) {
@@ -549,19 +560,20 @@ impl Broker {
         }
     }
 
-    /// The node has stopped in order.
+    /// Handles the completion of a clean shutdown.
     fn stopped(&mut self, env: &mut Env) {
-        // One that is told to stop before it serves, or that cannot write its last checkpoint,
-        // leaves its journal as it is. What a write that failed left in the journal is there behind
-        // the last checkpoint too, and its records come back over those that are changed on the
-        // disk meanwhile.
+        // The shutdown is not clean if it was requested before the node was ready, or if the last
+        // checkpoint could not be written: the journal is then left as it is. Data from a failed
+        // journal write also remains after the last checkpoint. Replaying it would overwrite
+        // records that are edited on disk while the node is down.
         let orderly = self.ready && self.faulted.is_none() && !self.journal_failed;
         self.stopping = if orderly { Stopping::Done } else { Stopping::No };
         let back_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
         self.crash(env, back_us);
     }
 
-    /// Whether this input is the last one, and after how many outputs of it the node dies.
+    /// Decides whether the node crashes while handling this input, and returns after how many
+    /// outputs.
     fn doomed(&mut self, env: &mut Env) -> Option<u32> {
         let mut dies = env.choices.chance(Label::Crash, env.profile.rate(Fault::Crash));
         if let Some(left) = &mut self.inputs_to_live {
@@ -585,7 +597,7 @@ impl Broker {
 
     fn clock_faults(&mut self, env: &mut Env) {
         if env.choices.chance(Label::ClockJumps, env.profile.rate(Fault::ClockJump)) {
-            // Even picks go forward, odd ones back; the lower the nearer.
+            // Even values jump forward and odd values backward. Smaller values give smaller jumps.
             let pick = i64::from(env.choices.below(Label::ClockJump, 20_000));
             let by_ms = if pick % 2 == 0 { pick / 2 } else { -(pick / 2) - 1 };
             self.jump(env, by_ms);
@@ -635,7 +647,8 @@ impl Broker {
             Output::File { ticket, op } => self.submit(env, ticket, op),
             Output::Cluster(output) => self.cluster_output(env, output),
             Output::Job { ticket, job } => {
-                // In line: a job is a pure function. When its result comes is drawn.
+                // A job is a pure function, so it runs inline. Only the time of its completion is
+                // random.
                 let done = Box::new(job.run());
                 let us = env.choices.between(Label::DiskLatency, 5, 3_000);
                 let (broker, life) = (self.index, self.life);
@@ -654,7 +667,7 @@ impl Broker {
                 }
             }
             Output::Fault { reason } => {
-                self.head(env, Kind::Fault, || format!("is at fault: {reason}"));
+                self.head(env, Kind::Fault, || format!("reports a fatal error: {reason}"));
                 env.trace.event(env.now_us, What::Life, [2, self.life.into(), 0, 0]);
                 self.faulted = Some(reason);
                 let kill = Happening::Kill { broker: self.index, life: self.life };
@@ -705,12 +718,12 @@ impl Broker {
         let done = Happening::FileDone { broker: self.index, life: self.life, lane };
         env.queue.push(end_us, done);
         if let Some(Act::Crash(back_us) | Act::Tear(_, back_us)) = pinned {
-            // Once the operation is done on the disk, and before the node learns of it.
+            // Crash after the operation completes on disk and before the node sees the result.
             self.crash_when_done = Some((ticket, back_us));
         }
     }
 
-    /// A request is done: its connection may hand over the next one.
+    /// Completes a request, which lets its connection pass the next one to the node.
     fn finish(&mut self, id: RequestId) -> Option<(ConnId, u32, &'static str)> {
         let done = self.requests.remove(&id)?;
         if let Some(connection) = self.conns.get_mut(&done.0) {
@@ -731,7 +744,7 @@ impl Broker {
         });
         if let Some((conn, waiting)) = next {
             self.waiting -= 1;
-            // What waited behind another request may have been given up on meanwhile.
+            // The client may have abandoned the request while it was queued.
             if env.was_reset(conn) && !is_protected(&waiting.2, waiting.1) {
                 env.note_lost(conn, waiting.0);
                 return self.next_requests(env);
@@ -755,13 +768,13 @@ impl Broker {
         env.trace.tell(|teller| teller.broker(env.now_us, self.index, kind, &text()));
     }
 
-    /// A line that matters to whoever looks at the run.
+    /// Adds an event to both the trace and the HTML timeline.
     fn mark(&self, env: &mut Env, kind: Kind, text: impl Fn() -> String) {
         self.say(env, &text);
         env.trace.tell(|teller| teller.broker(env.now_us, self.index, kind, &text()));
     }
 
-    /// Lets be told what the node has done by now.
+    /// Updates the timeline with the node's current state.
     fn tell_state(&self, env: &mut Env, now: Now) {
         let Some(node) = &self.node else { return };
         let me = (self.index, self.life);

@@ -1,6 +1,7 @@
-//! What shrinking took out of a plan: clients, and steps of producers.
+//! The clients and producer steps that shrinking removed from a plan.
 //!
-//! Cuts are made after the plan was drawn, so nothing that is left is drawn differently.
+//! Removals are applied after the plan is generated, so they do not change the random choices for
+//! the rest of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,19 +9,20 @@ use super::Plan;
 use crate::clients::{Client, Op};
 use crate::history::ClientId;
 
-/// What is left out of a plan.
+/// The parts removed from a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cuts {
-    /// Clients that are not there.
+    /// The removed clients.
     pub clients: BTreeSet<ClientId>,
-    /// The disk lies: not left out but put in, for the canary.
+    /// Whether the disk ignores syncs. This is an addition, not a removal, and is used by the
+    /// canary.
     pub lying_disk: bool,
-    /// Steps of producers that are not done, by their place in the drawn plan.
+    /// The removed producer steps, by their index in the generated plan.
     pub steps: BTreeMap<ClientId, BTreeSet<u32>>,
 }
 
 impl Cuts {
-    /// One text a client: `2 gone`, `3 without 0 4 5-9`.
+    /// Formats the removals as one string per client: `2 gone`, `3 without 0 4 5-9`.
     #[must_use]
     pub fn to_texts(&self) -> Vec<String> {
         let gone = self.clients.iter().map(|client| format!("{client} gone"));
@@ -30,7 +32,7 @@ impl Cuts {
         lie.into_iter().chain(gone).chain(steps).collect()
     }
 
-    /// Reads the texts; `None` when one is none.
+    /// Parses the output of [`Self::to_texts`]. Returns `None` if a string is malformed.
     #[must_use]
     pub fn from_texts(texts: &[String]) -> Option<Self> {
         let mut cuts = Self::default();
@@ -50,7 +52,7 @@ impl Cuts {
                     for word in words {
                         let (from, to) = word.split_once('-').unwrap_or((word, word));
                         let (from, to): (u32, u32) = (from.parse().ok()?, to.parse().ok()?);
-                        // No plan has more steps.
+                        // No plan has more steps than this.
                         places.extend(from..=to.min(100_000));
                     }
                 }
@@ -76,7 +78,7 @@ fn spans(places: &BTreeSet<u32>) -> String {
 }
 
 impl Plan {
-    /// Leaves out what is cut.
+    /// Applies the removals to this plan.
     #[must_use]
     pub fn without(mut self, cuts: &Cuts) -> Self {
         self.lying_disk = cuts.lying_disk;
@@ -91,7 +93,7 @@ impl Plan {
         self
     }
 
-    /// The steps of the producers, by client.
+    /// Returns the steps of each producer.
     pub fn steps(&self) -> impl Iterator<Item = (ClientId, Vec<&Op>)> {
         (1..).zip(&self.clients).filter_map(|(client, at)| match at {
             Client::Producer(producer) => Some((client, producer.ops().collect())),
@@ -99,8 +101,8 @@ impl Plan {
         })
     }
 
-    /// The size of what the clients do: every step of a producer is one, and every other client
-    /// that takes part in more than reading.
+    /// Returns the size of the workload: one for each producer step, and one for each other client
+    /// that does more than read.
     #[must_use]
     pub fn size(&self) -> usize {
         let size = |client: &Client| match client {
@@ -123,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cuts_are_read_as_they_are_written() {
+    fn removals_round_trip_through_text() {
         let mut cuts = Cuts { lying_disk: true, ..Cuts::default() };
         cuts.clients.insert(2);
         cuts.steps.insert(3, BTreeSet::from([0, 4, 5, 6]));
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_cut_is_refused() {
+    fn malformed_removal_is_rejected() {
         for text in ["", "x gone", "1 here", "1 without a"] {
             assert_eq!(Cuts::from_texts(&[text.to_owned()]), None, "{text}");
         }

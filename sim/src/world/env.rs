@@ -1,4 +1,4 @@
-//! What a client may touch of the world: time, choices, its connections, the history.
+//! The part of the world that clients can access: time, choices, connections and the history.
 
 use std::collections::BTreeMap;
 
@@ -18,74 +18,78 @@ use crate::clients::{Guest, Outside};
 use crate::history::{ClientId, Event, History, Part, Txn};
 use crate::trace::{Trace, What, mix};
 
-/// A connection as the network sees it.
+/// The network's state for one connection.
 #[derive(Clone, Debug)]
 struct Link {
     client: ClientId,
-    /// Nothing on the way to the broker arrives before this.
+    /// The arrival time of the last message to the broker. Later messages arrive after it.
     to_broker_us: u64,
-    /// Nothing on the way to the client arrives before this.
+    /// The arrival time of the last message to the client. Later messages arrive after it.
     to_client_us: u64,
     client_open: bool,
     /// The broker at the other end.
     broker: usize,
-    /// What is still on the way to the broker is thrown away on arrival.
+    /// Whether requests still in flight are discarded on arrival.
     reset: bool,
 }
 
-/// The part of the world that is neither a node nor a client.
+/// The environment shared by nodes and clients: time, the network and the event queue.
 #[derive(Clone, Debug)]
 pub struct Env {
-    /// The world's time.
+    /// The simulated time in microseconds.
     pub now_us: u64,
-    /// Where decisions come from.
+    /// The source of random decisions.
     pub choices: Source,
-    /// Which faults there are.
+    /// The fault rates.
     pub profile: Profile,
-    /// What clients saw.
+    /// The events that clients observed.
     pub history: History,
-    /// What happened.
+    /// The trace of the run.
     pub trace: Trace,
     pub(super) queue: Queue,
     pub(super) pins: Pins,
-    /// What is around the members of a cluster; none in a world of one node.
+    /// The cluster environment, or `None` for a standalone broker.
     pub(super) cluster: Option<Cluster>,
-    /// The broker whose answer is being handed to a client.
+    /// The broker whose response is being delivered to a client.
     pub(super) answering: usize,
-    /// That broker did not lead what the answer rests on, and had not heard of it.
+    /// Whether that response came from a stale leader, which did not know that it had been
+    /// replaced.
     pub(super) answered_by_old: bool,
     pub(super) paused: BTreeMap<ClientId, u64>,
     pub(super) topic_is_there: bool,
-    /// Whether producers are forgotten within a run. A batch that comes after that is a new one
-    /// (KAFKA-7190 kind), so no Produce may arrive after its sender gave up on it.
+    /// Whether producer state expires within the run. A batch that arrives after the expiry counts
+    /// as new (as in KAFKA-7190), so no Produce request may arrive after its sender abandoned it.
     pub(super) forgets_producers: bool,
     forgets_ids: bool,
-    /// Clients look for a group's coordinator: the topic of the offsets is not there before.
+    /// Whether clients send FindCoordinator for groups. `__consumer_offsets` does not exist until
+    /// they do.
     finds_groups: bool,
     pub(super) txn_requests: TxnRequests,
-    /// At the next orderly stop producer epochs are moved to near their end.
+    /// Whether producer epochs are advanced to near exhaustion at the next clean shutdown.
     pub(super) epochs_to_age: bool,
-    /// Clients have deleted records: a partition's snapshot may know of producers what its log does
-    /// not know any more.
+    /// Whether a client has deleted records. A producer snapshot may then hold state that cannot be
+    /// rebuilt from the log.
     pub(super) records_deleted: bool,
-    /// How often, in 10,000, the checkpoint is gone too when a crash leaves a hole in a log.
+    /// The probability, out of 10,000, that the checkpoint is also lost when a crash leaves a hole
+    /// in a log.
     pub(super) holes_rot: u32,
-    /// The databases of two-phase commit, which no fault reaches.
+    /// The external databases for two-phase commit. Faults do not affect them.
     pub outside: Outside,
-    /// Power may be lost where that takes more than a process.
+    /// Whether power loss is injected with `durability=os`, where it loses more than a process
+    /// crash does.
     pub(super) loses_power: bool,
-    /// It was: the clients are to die, too.
+    /// Whether power was just lost, so that the clients must crash too.
     pub(super) power_lost: bool,
-    /// Connections below this one are from before power was lost, or the exams began; nothing arrives
-    /// over them.
+    /// Connections with a lower id predate the last power loss or the conformance checks, and
+    /// deliver nothing.
     first_conn: u64,
-    /// Producer epochs were moved to near their end.
+    /// Whether producer epochs have been advanced to near exhaustion.
     pub(super) has_aged_epochs: bool,
-    /// The wall clock of a member of a cluster has jumped.
+    /// Whether the wall clock of a clustered broker has jumped.
     pub(super) clocks_differ: bool,
-    /// Private partitions, and the producer id that wrote to each first.
+    /// The first producer id that wrote to each private partition.
     pioneers: BTreeMap<Part, i64>,
-    /// The one client that logs in.
+    /// The only client that authenticates.
     guest: Option<ClientId>,
     links: BTreeMap<ConnId, Link>,
     next_conn: u64,
@@ -93,13 +97,13 @@ pub struct Env {
     next_app: u64,
     next_offset: i64,
     operations: u64,
-    /// How many times longer than in a large world clients rest that nobody waits for.
+    /// The multiplier for the idle time of background clients; 1 in a large world.
     leisure: u64,
-    /// Partitions of the topic.
+    /// The number of partitions of the topic.
     pub(super) parts: Part,
 }
 
-/// The wall clock's time at the beginning of every world, in ms.
+/// The wall-clock time at the start of every world, in ms.
 pub(super) const EPOCH_MS: i64 = 1_700_000_000_000;
 
 impl Env {
@@ -178,52 +182,53 @@ impl Env {
         self
     }
 
-    /// How long to rest, where nobody waits for what comes next.
+    /// Scales the idle time of a background client by the world's multiplier.
     #[must_use]
     pub const fn rest(&self, us: u64) -> u64 {
         us * self.leisure
     }
 
-    /// How long to wait before the next try after so many in vain: in a large world always the
-    /// same, in others twice as long each time, as clients of today do (KIP-580).
+    /// Returns the retry backoff after `in_vain` failed attempts. It is constant in a large world,
+    /// and otherwise exponential, as in current clients (KIP-580).
     #[must_use]
     pub fn more_and_more(&self, us: u64, in_vain: u32) -> u64 {
         if self.leisure > 1 { us << in_vain.min(4) } else { us }
     }
 
-    /// The same, in a world that forgets transactional ids.
+    /// Sets whether transactional ids expire within the run.
     pub fn with_forgotten_ids(mut self, forgets: bool) -> Self {
         self.forgets_ids = forgets;
         self
     }
 
-    /// The same, in a world where clients look for the coordinators of groups.
+    /// Sets whether clients send FindCoordinator for groups.
     pub(super) fn with_groups_to_find(mut self, finds: bool) -> Self {
         self.finds_groups = finds;
         self
     }
 
-    /// Whether clients look for a group's coordinator before they ask it something.
+    /// Returns whether clients send FindCoordinator before their first request to a group
+    /// coordinator.
     pub const fn finds_groups(&self) -> bool {
         self.finds_groups
     }
 
-    /// Whether transactional ids are forgotten within the run.
+    /// Returns whether transactional ids expire within the run.
     pub const fn forgets_ids(&self) -> bool {
         self.forgets_ids
     }
 
-    /// Whether producers are forgotten within the run.
+    /// Returns whether producer state expires within the run.
     pub const fn forgets_producers(&self) -> bool {
         self.forgets_producers
     }
 
-    /// Wakes a client at a point of time.
+    /// Schedules a wake-up for a client.
     pub fn wake(&mut self, client: ClientId, at_us: u64) {
         self.queue.push(at_us.max(self.now_us), Happening::Wake { client });
     }
 
-    /// Stops a client until a point of time; what happens to it meanwhile, happens then.
+    /// Pauses a client until `until_us`. Its events are deferred until then.
     pub fn pause(&mut self, client: ClientId, until_us: u64) {
         self.paused.insert(client, until_us);
     }
@@ -244,19 +249,19 @@ impl Env {
         conn
     }
 
-    /// The client that logs in wherever it connects.
+    /// Sets the client that authenticates on all its connections.
     pub(super) fn with_guest(mut self, client: Option<ClientId>) -> Self {
         self.guest = client;
         self
     }
 
-    /// Who is behind a connection, if it logs in.
+    /// Returns the principal of a connection, if its client authenticates.
     pub(super) fn principal(&self, conn: ConnId) -> Option<Principal> {
         let client = self.links.get(&conn)?.client;
         (self.guest == Some(client)).then(|| Principal::user(Guest::NAME))
     }
 
-    /// A client closes its connection. What it has sent before still arrives.
+    /// Closes a connection from the client side. Requests already sent are still delivered.
     pub fn close(&mut self, conn: ConnId) {
         let Some(link) = self.links.get_mut(&conn) else { return };
         link.client_open = false;
@@ -264,43 +269,43 @@ impl Env {
         self.queue.push(at, Happening::ConnClosed { conn });
     }
 
-    /// What a client sent over a connection, and has not arrived, never will.
+    /// Resets a connection, which discards the requests still in flight on it.
     pub fn reset(&mut self, conn: ConnId) {
         if let Some(link) = self.links.get_mut(&conn) {
             link.reset = true;
         }
     }
 
-    /// The broker that a connection leads to.
+    /// Returns the broker at the other end of a connection.
     pub(super) fn broker_of(&self, conn: ConnId) -> usize {
         let of_client = self.links.get(&conn).map(|link| link.broker);
         of_client.or_else(|| self.peer_broker(conn)).unwrap_or(0)
     }
 
-    /// Whether there are several brokers.
+    /// Returns whether the brokers are clustered.
     #[must_use]
     pub const fn is_cluster(&self) -> bool {
         self.cluster.is_some()
     }
 
-    /// Whether the answer at hand is one of a broker that is replaced and has not heard of it.
+    /// Returns whether the response being delivered came from a stale leader.
     #[must_use]
     pub const fn is_answered_by_old(&self) -> bool {
         self.answered_by_old
     }
 
-    /// Power is lost everywhere: the clients die, and with them all that is under way.
+    /// Simulates a global power loss: the clients crash and all messages in flight are lost.
     pub(super) const fn lose_power(&mut self) {
         self.power_lost = true;
         self.first_conn = self.next_conn;
     }
 
-    /// What is under way over the connections that there are never arrives.
+    /// Drops all messages in flight on the existing connections.
     pub(super) const fn forget_what_is_under_way(&mut self) {
         self.first_conn = self.next_conn;
     }
 
-    /// Whether a connection is from before power was lost, or the exams began.
+    /// Returns whether a connection predates the last power loss or the conformance checks.
     pub(super) const fn is_dead(&self, conn: ConnId) -> bool {
         conn.0 < self.first_conn
     }
@@ -309,16 +314,16 @@ impl Env {
         if let Some(gave_up) = self.peer_gave_up(conn) {
             return gave_up;
         }
-        // One that is forgotten was closed before: what comes of it was held up by a pause.
+        // An unknown connection is already closed. Its request was deferred by a pause.
         self.links.get(&conn).is_none_or(|link| link.reset)
     }
 
-    /// Whether a fault strikes a client, or what it sent or is sent.
+    /// Decides whether a fault fires for a client or for one of its messages.
     fn strikes(&mut self, client: ClientId, label: Label, fault: Fault) -> bool {
         self.choices.of(client).chance(label, self.profile.rate(fault))
     }
 
-    /// Pauses a client, if that strikes; whether it dies.
+    /// Injects client faults: may pause the client, and returns whether it crashes.
     pub fn client_faults(&mut self, client: ClientId) -> bool {
         if self.strikes(client, Label::ClientPaused, Fault::ClientPaused) {
             let ms = self.choices.of(client).between(Label::ClientPause, 100, 8_000);
@@ -328,8 +333,8 @@ impl Env {
         self.strikes(client, Label::ClientDies, Fault::ClientDies)
     }
 
-    /// Sends a request. The network decides what becomes of it; over a connection that is broken
-    /// nothing arrives any more. Whether it will arrive again over another connection.
+    /// Sends a request, which the network may drop, delay or duplicate. A broken connection
+    /// delivers nothing. Returns whether a duplicate will arrive on another connection.
     pub fn send(&mut self, conn: ConnId, corr: u32, version: i16, request: Request) -> bool {
         let Some(link) = self.links.get(&conn) else { return false };
         let client = link.client;
@@ -369,8 +374,9 @@ impl Env {
         repeated
     }
 
-    /// A request arrives a second time, over another connection and maybe before the first: as
-    /// when a sender gave up on a connection that still delivers. Only what the protocol protects.
+    /// May deliver a duplicate of a request on another connection, possibly before the original.
+    /// This models a client that abandons a connection which still delivers. Only requests that the
+    /// protocol makes safe to repeat are duplicated.
     fn maybe_repeat(
         &mut self,
         client: ClientId,
@@ -379,7 +385,7 @@ impl Env {
         travel: u64,
     ) -> bool {
         let repeats = match request {
-            // Of who has no producer id a second one counts anew.
+            // Without a producer id, a duplicate would be appended again.
             Request::Produce(_) if self.guest == Some(client) => false,
             Request::Produce(produce) => !self.forgets_producers && !self.is_private(produce),
             Request::EndTxn(_) | Request::TxnOffsetCommit(_) => is_protected(request, version),
@@ -390,7 +396,7 @@ impl Env {
         }
         let delay_us = travel + self.choices.of(client).between(Label::LongDelay, 1, 2_000_000);
         let api = api_name(request);
-        self.say(client, || format!("  {api} will arrive again in {delay_us} us"));
+        self.say(client, || format!("  {api} is duplicated, the copy arrives in {delay_us} us"));
         let broker = self.route_now(client, request);
         let conn = self.connect(client, broker);
         self.note_request((client, conn, 0), version, request, true);
@@ -401,8 +407,8 @@ impl Env {
         true
     }
 
-    /// Sends a request over a connection of its own, on which nobody waits for the answer, after
-    /// a delay: as a message that somebody else has still under way.
+    /// Sends a request on a new connection after a delay and ignores the response. This models a
+    /// message from another sender that is still in flight.
     pub fn send_aside(&mut self, client: ClientId, version: i16, request: Request, delay_us: u64) {
         let broker = self.route_now(client, &request);
         let conn = self.connect(client, broker);
@@ -412,20 +418,21 @@ impl Env {
         self.send(conn, 0, version, request);
     }
 
-    /// Whether this producer is the first that ever writes to a partition that only its client
-    /// writes to: a log that never held a record lets no batch overtake another (KAFKA-15591).
+    /// Returns whether this producer id is the first to write to a private partition. A log that
+    /// has never held a record does not accept batches out of order (KAFKA-15591).
     pub fn is_pioneer(&mut self, part: Part, pid: i64) -> bool {
         *self.pioneers.entry(part).or_insert(pid) == pid
     }
 
-    /// Whether a Produce goes to a partition that one client has for itself. When its sender has
-    /// begun anew, a late one is the first that the log hears of its producer, and taken.
+    /// Returns whether a Produce request targets a partition that only one client writes to. If
+    /// that client has restarted, a late request would be the first that the log sees from its
+    /// producer id, and would be accepted.
     pub(super) fn is_private(&self, request: &ProduceRequest) -> bool {
         let parts = request.topics.iter().flat_map(|topic| &topic.partitions);
         parts.into_iter().any(|(part, _)| self.pioneers.contains_key(&(*part as Part)))
     }
 
-    /// A node's answer leaves. The network decides what becomes of it.
+    /// Sends a node's response, which the network may drop or delay.
     pub(super) fn respond(
         &mut self,
         conn: ConnId,
@@ -446,7 +453,7 @@ impl Env {
         if pinned == Some(Act::Drop)
             || self.strikes(client, Label::ResponseLost, Fault::ResponseLost)
         {
-            self.say(client, || format!("  the answer to {api} is lost"));
+            self.say(client, || format!("  {api} response is lost"));
             self.tell_answer((client, conn, corr), (api, &response), None);
             return self.break_link(conn);
         }
@@ -468,7 +475,7 @@ impl Env {
         self.queue.push(at, Happening::Answer { client, conn, corr, api, of_old, response });
     }
 
-    /// Both ends learn that a connection is gone.
+    /// Breaks a connection and notifies both ends.
     pub(super) fn break_link(&mut self, conn: ConnId) {
         if self.break_peer(conn) {
             return;
@@ -491,11 +498,11 @@ impl Env {
         self.forget_peer(conn);
     }
 
-    /// Writes an entry into the history.
+    /// Appends an event to the history and the trace.
     pub fn note(&mut self, client: ClientId, mut event: Event) {
         match &mut event {
             Event::Fetched(fetch) => fetch.broker = self.answering,
-            // What somebody says who is replaced binds nobody.
+            // An assignment from a stale coordinator is not binding.
             Event::Assigned { .. } | Event::Held { .. } if self.answered_by_old => return,
             _ => {}
         }
@@ -559,55 +566,55 @@ impl Env {
         self.trace.tell(|teller| teller.answers(self.now_us, way, (conn, corr), answer, at_us));
     }
 
-    /// Something happens to a client that matters to whoever looks at the run.
+    /// Adds a client event to both the trace and the HTML timeline.
     pub fn mark(&mut self, client: ClientId, kind: Kind, text: impl Fn() -> String) {
         self.say(client, &text);
         self.trace.tell(|teller| teller.client(self.now_us, client, kind, &text()));
     }
 
-    /// A client dies.
+    /// Traces the crash of a client.
     pub fn note_dead(&mut self, client: ClientId) {
-        self.mark(client, Kind::Crash, || "dies".to_owned());
+        self.mark(client, Kind::Crash, || "crashes".to_owned());
     }
 
-    /// Adds a line about a client to the trace, when somebody reads it.
+    /// Adds a line for a client to the trace, if trace lines are enabled.
     pub fn say(&mut self, client: ClientId, text: impl FnOnce() -> String) {
         if self.trace.wants_lines() {
             self.trace.line(self.now_us, &format!("c{client}"), &text());
         }
     }
 
-    /// A number for a new transaction.
+    /// Allocates a transaction number.
     pub fn next_txn(&mut self) -> Txn {
         self.next_txn += 1;
         self.next_txn - 1
     }
 
-    /// An id for a new record.
+    /// Allocates a record id.
     pub fn next_app(&mut self) -> u64 {
         self.next_app += 1;
         self.next_app - 1
     }
 
-    /// A group offset that no one has committed yet.
+    /// Returns a group offset that has not been committed before.
     pub fn next_offset(&mut self) -> i64 {
         self.next_offset += 1;
         self.next_offset - 1
     }
 
-    /// How many requests clients sent.
+    /// Returns the number of requests that clients have sent.
     #[must_use]
     pub const fn operations(&self) -> u64 {
         self.operations
     }
 
-    /// The clients' wall clock, in ms.
+    /// Returns the clients' wall-clock time in ms.
     #[must_use]
     pub const fn wall_ms(&self) -> i64 {
         EPOCH_MS + (self.now_us / 1_000) as i64
     }
 
-    /// The topic was created: the other clients may begin.
+    /// Records that the topic was created, so that the other clients can start.
     pub fn topic_is_there(&mut self) {
         self.topic_is_there = true;
     }

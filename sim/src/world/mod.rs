@@ -1,10 +1,14 @@
-//! The simulated world: virtual time, brokers that die, a network that loses, and clients.
+//! The simulated world: virtual time, brokers that crash, a lossy network, and clients.
 //!
-//! One run goes through these phases. *Work*: the clients follow their plans under faults.
-//! *Wind down*: faults end, everything restarts, what was begun is finished. *Prove*: every
-//! producer, one after the other, has to do one more piece of work. *Audit*: once every
-//! transaction is closed everything is read. *Follow*: who reads in a fetch session has to come to
-//! the same end. In some worlds an *examination* follows ([`exams`]). Then the oracles judge.
+//! A run goes through these phases:
+//!
+//! * *Work*: the clients follow their plans while faults are injected.
+//! * *Wind down*: faults stop, crashed brokers and clients restart, and work in progress completes.
+//! * *Prove*: each producer in turn must complete one more unit of work.
+//! * *Audit*: once every transaction has ended, the auditor reads all partitions.
+//! * *Follow*: consumers that use a fetch session must reach the same end offsets.
+//!
+//! Some worlds then run conformance checks ([`exams`]). Finally the oracles check the history.
 
 mod broker;
 mod cluster;
@@ -47,7 +51,7 @@ use crate::history::{ClientId, Event, History};
 use crate::marks;
 use crate::trace::{Trace, What};
 
-/// What part of a run it is.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Create,
@@ -61,74 +65,74 @@ enum Phase {
 }
 
 impl Phase {
-    /// What it is, for somebody who has not read this file.
+    /// Returns the heading of this phase in the HTML timeline.
     const fn words(self) -> &'static str {
         match self {
             Self::Create => "The topic is created",
-            Self::Work => "The clients work, and faults strike",
-            Self::WindDown => "The faults end; what was begun is finished",
-            Self::Prove => "Every producer shows that it can still work",
-            Self::Audit => "Everything is read, from start to end",
-            Self::Follow => "Whoever reads on comes to the same end",
-            Self::Examine => "Somebody alone asks what has one right answer",
-            Self::Over => "The end",
+            Self::Work => "The clients run while faults are injected",
+            Self::WindDown => "Faults stop and work in progress completes",
+            Self::Prove => "Each producer must make progress again",
+            Self::Audit => "The auditor reads every partition from start to end",
+            Self::Follow => "Consumers with fetch sessions catch up",
+            Self::Examine => "Conformance checks run without faults",
+            Self::Over => "End of the run",
         }
     }
 }
 
-/// How a run went.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// What clients saw.
+    /// The events that clients observed.
     pub history: History,
     /// The trace, with its hash.
     pub trace: Trace,
-    /// The choices that were made, when they were recorded.
+    /// The source of choices, which contains the choice log if recording was enabled.
     pub choices: Source,
-    /// Inputs that nodes were handed.
+    /// The number of inputs that nodes handled.
     pub inputs: u64,
-    /// Requests that clients sent.
+    /// The number of requests that clients sent.
     pub operations: u64,
-    /// How long the run was, in the world's microseconds.
+    /// The duration of the run in simulated microseconds.
     pub simulated_us: u64,
-    /// Lives that nodes had.
+    /// The number of node starts, summed over all brokers.
     pub lives: u64,
-    /// Pinned faults that never struck, in words.
+    /// Descriptions of the scripted faults that never fired.
     pub unused_pins: Vec<String>,
 }
 
-/// A world.
+/// The brokers, clients, network, disks and clocks of one run.
 #[derive(Clone, Debug)]
 pub struct World {
     env: Env,
     brokers: Vec<Broker>,
-    /// Number 0 is the auditor.
+    /// Client 0 is the auditor.
     clients: Vec<Client>,
     phase: Phase,
     phase_began_us: u64,
     happenings: u64,
-    /// What is held up, when somebody else chooses the order.
+    /// The channels that the exhaustive search is delaying.
     late: Vec<steps::Channel>,
     proving: usize,
     work_us: u64,
     intensity: u32,
     timeout_ms: i32,
-    /// Something did not end.
+    /// Whether the run was ended because it made no progress.
     is_stuck: bool,
 }
 
-/// How long each phase after the work may take, beyond the transactions' timeout.
+/// The time allowed for each phase after the work phase, in addition to the transaction timeout.
 const SLACK_US: u64 = 60_000_000;
 
-/// No run takes more happenings than this: more means that something goes round in circles.
+/// The maximum number of events in a run. Exceeding it indicates a livelock.
 const MOST_HAPPENINGS: u64 = 3_000_000;
 
 impl World {
-    /// A world of a plan.
+    /// Creates a world from a plan.
     ///
     /// # Errors
     ///
-    /// When the core does not take the plan's properties.
+    /// Returns an error if the core rejects one of the plan's properties.
     pub fn new(plan: Plan, choices: Source, trace: Trace, pins: Pins) -> Result<Self, String> {
         let config = broker_config(&plan.properties)?;
         let forgets_ids = config.transactional_id_expiration_ms < 60_000;
@@ -192,7 +196,7 @@ impl World {
         })
     }
 
-    /// Runs to the end.
+    /// Runs the world to completion.
     pub fn run(&mut self) {
         self.start();
         while self.step() {}
@@ -215,18 +219,18 @@ impl World {
         self.clients[0].start(&mut self.env);
     }
 
-    /// The next thing happens; `false` when the run is over.
+    /// Processes the next event. Returns `false` when the run is over.
     fn step(&mut self) -> bool {
         if self.phase == Phase::Over {
             return false;
         }
         let Some((at_us, happening)) = self.env.queue.pop() else {
-            self.stuck("nothing is left to happen");
+            self.stuck("the event queue is empty before the end of the run");
             return false;
         };
         self.happenings += 1;
         if self.happenings > MOST_HAPPENINGS {
-            self.stuck("the run goes round in circles");
+            self.stuck("event limit exceeded (probable livelock)");
             return false;
         }
         self.env.now_us = self.env.now_us.max(at_us);
@@ -236,7 +240,7 @@ impl World {
         true
     }
 
-    /// What is not a broker's is looked at when all is over.
+    /// Checks at the end of the run that no broker modified the unknown directory on its disk.
     fn look_at_bystanders(&mut self) {
         for broker in &self.brokers {
             if let Some(harm) = broker.disk.harm_to_bystander() {
@@ -246,7 +250,7 @@ impl World {
         }
     }
 
-    /// How the run went, to its end or to the panic that ended it.
+    /// Returns the result of the run, which either completed or ended in a panic.
     #[must_use]
     pub fn outcome(self) -> Outcome {
         Outcome {
@@ -261,15 +265,16 @@ impl World {
         }
     }
 
-    /// Where a node lost power the clients did, too.
+    /// Crashes the clients too if a node has lost power.
     fn spread_power_loss(&mut self) {
         if core::mem::take(&mut self.env.power_lost) {
-            // But for the first one they begin when the topic is there.
+            // Only the auditor starts before the topic exists.
             let began = if self.phase == Phase::Create { 1 } else { self.clients.len() };
             for client in &mut self.clients[..began] {
                 client.lose_power(&mut self.env);
             }
-            // What they do next is not of the moment that is taken back.
+            // The history is rolled back up to this instant, so later client events need a later
+            // time.
             self.env.now_us += 1;
         }
     }
@@ -344,7 +349,7 @@ impl World {
         }
     }
 
-    /// An answer reaches a client.
+    /// Delivers a response to a client.
     fn answered(
         &mut self,
         client: ClientId,
@@ -385,7 +390,7 @@ impl World {
         }
     }
 
-    /// Until when something that concerns somebody who is paused has to wait.
+    /// Returns the time until which an event is deferred because its client or broker is paused.
     fn held_until(&self, happening: &Happening) -> Option<u64> {
         let until_us = match happening {
             Happening::Wake { client }
@@ -404,7 +409,7 @@ impl World {
         (until_us > self.env.now_us).then_some(until_us)
     }
 
-    /// Whether the phase is over, and what comes next.
+    /// Enters the next phase if the current one is complete.
     fn advance(&mut self) {
         let now_us = self.env.now_us;
         match self.phase {
@@ -412,7 +417,7 @@ impl World {
                 self.enter(Phase::Work);
                 self.env.profile.intensify(self.intensity);
                 if self.env.loses_power {
-                    // Whoever begins to work relies on the topic.
+                    // The clients rely on the topic, so make it durable before they start.
                     self.brokers[0].write_back();
                 }
                 for client in &mut self.clients[1..] {
@@ -421,9 +426,10 @@ impl World {
             }
             Phase::Create if now_us > self.work_us + SLACK_US => {
                 let why = self.clients[0].waits_for();
-                self.stuck(&format!("the topic could not be created: {why}"));
+                self.stuck(&format!("failed to create the topic: {why}"));
             }
-            // The more often members die the more each start has to read: none may live to serve.
+            // Every crash adds to what the next start must read from the bucket, so brokers might
+            // never become ready. Stop injecting faults.
             Phase::Create if self.env.has_bucket() && now_us > self.work_us + SLACK_US / 2 => {
                 self.env.profile = Profile::dull();
             }
@@ -473,7 +479,8 @@ impl World {
 
     fn wind_down(&mut self) {
         self.enter(Phase::WindDown);
-        // Who is paused stays so: woken early, it would see what came meanwhile out of order.
+        // Pauses are not cut short: a client or broker that resumed early would receive the
+        // deferred events out of order.
         self.env.profile = Profile::dull();
         self.env.heal_cluster();
         self.env.history.push(self.env.now_us, 0, Event::Healed);
@@ -510,7 +517,8 @@ impl World {
         }
     }
 
-    /// Nothing is written any more: whoever follows in a session has to see all there is.
+    /// Starts the follow phase. Writes have stopped, so consumers with a fetch session must reach
+    /// the end offsets.
     fn follow(&mut self) {
         self.enter(Phase::Follow);
         let Client::Auditor(auditor) = &self.clients[0] else { return };
@@ -526,7 +534,7 @@ impl World {
         let node = self.brokers.iter().map(|broker| {
             let state = match (&broker.node, &broker.faulted, broker.ready) {
                 (None, ..) => "down".to_owned(),
-                (_, Some(reason), _) => format!("at fault ({reason})"),
+                (_, Some(reason), _) => format!("in a fatal error state ({reason})"),
                 (_, None, false) => "not ready".to_owned(),
                 (_, None, true) => "ready".to_owned(),
             };
@@ -538,7 +546,7 @@ impl World {
             });
         let waiting = waiting.map(|(at, client)| format!("c{at}: {}", client.waits_for()));
         let all: Vec<String> = node.chain(waiting).collect();
-        format!("{:?} did not end after the faults did; {}", self.phase, all.join("; "))
+        format!("phase {:?} did not complete after faults stopped; {}", self.phase, all.join("; "))
     }
 
     fn stuck(&mut self, reason: &str) {

@@ -1,8 +1,8 @@
-//! What an answer leaves in files is put into it here, as a driver would send it.
+//! Reads the file regions of a response into memory, as a driver would when sending it.
 //!
-//! A Fetch names runs of segment files in place of batches that nobody read. A driver opens the
-//! files before the node does anything else, so this is the moment at which they are looked at.
-//! What counts is what a read finds, which need not be durable.
+//! A zero-copy Fetch response refers to regions of segment files instead of containing the batches.
+//! A driver opens those files before the node handles another input, so they are read and validated
+//! at that point. The data must be readable but need not be durable.
 
 use bytes::Bytes;
 use verdict_core::batch::headers;
@@ -12,7 +12,8 @@ use verdict_core::wire::Response;
 use crate::disk::SimDisk;
 use crate::history::parse_batches;
 
-/// Makes an answer whole; or says what is wrong with the files that it names.
+/// Replaces the file regions of a response with their contents. Returns an error if a region is
+/// invalid.
 pub(super) fn fill(response: &mut Response, disk: &SimDisk) -> Result<(), String> {
     response
         .read_files(|run| {
@@ -21,11 +22,15 @@ pub(super) fn fill(response: &mut Response, disk: &SimDisk) -> Result<(), String
             is_whole(run, &there).then_some(there)
         })
         .map_err(|FileRun { path, position, length }| {
-            format!("an answer leaves {length} bytes of whole batches at {position} of {path}")
+            format!(
+                "response refers to {length} bytes at position {position} of {path} that are \
+                 not complete, valid batches"
+            )
         })
 }
 
-/// Whether bytes are all of a run, and batches whose CRCs are right, from the first to the last.
+/// Returns whether the bytes have the length of the region and consist of complete batches with
+/// valid CRCs.
 fn is_whole(run: &FileRun, there: &Bytes) -> bool {
     let sizes = headers(core::slice::from_ref(there)).map(|header| header.size() as u64);
     !there.is_empty()
@@ -40,7 +45,7 @@ mod tests {
     use crate::clients::records::{Writer, batch};
 
     #[test]
-    fn a_run_is_of_whole_batches_or_it_is_misnamed() {
+    fn file_region_must_contain_complete_valid_batches() {
         let writer = Writer { pid: 1, epoch: 0, sequence: 0, transactional: false };
         let batch = batch(writer, 5, &[1, 2]);
         let two = [&batch[..], &batch[..]].concat();
@@ -51,11 +56,11 @@ mod tests {
         assert!(whole(batch.len(), &batch));
         assert!(whole(two.len(), &two));
         let mut damaged = two.clone();
-        *damaged.last_mut().expect("a byte") ^= 1;
+        *damaged.last_mut().expect("the buffer is not empty") ^= 1;
         assert!(!whole(two.len(), &damaged));
-        assert!(!whole(two.len(), &batch), "less than there should be");
-        assert!(!whole(two.len() - 1, &two[..two.len() - 1]), "the end of a batch is missing");
-        assert!(!whole(two.len() - 1, &two[1..]), "begins within a batch");
+        assert!(!whole(two.len(), &batch), "the file is shorter than the region");
+        assert!(!whole(two.len() - 1, &two[..two.len() - 1]), "the region ends inside a batch");
+        assert!(!whole(two.len() - 1, &two[1..]), "the region starts inside a batch");
         assert!(!whole(0, &[]));
     }
 }

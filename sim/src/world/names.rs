@@ -1,4 +1,4 @@
-//! What requests and events are called in scenarios and traces.
+//! Formats requests, responses and events for scenarios and traces.
 
 use core::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use verdict_core::wire::{Request, Response};
 use crate::clients::code_of;
 use crate::history::{BatchKind, Event};
 
-/// Kafka's name of a request.
+/// Returns the Kafka API name of a request.
 #[must_use]
 pub(crate) fn api_name(request: &Request) -> &'static str {
     match request {
@@ -45,7 +45,8 @@ pub(crate) fn api_name(request: &Request) -> &'static str {
     }
 }
 
-/// The answer's numbers that go into the trace's hash: its error code and one of its own.
+/// Returns the values of a response that go into the trace hash: the error code and one
+/// API-specific number.
 #[must_use]
 pub(crate) fn answer_numbers(response: &Response) -> (i16, i64) {
     let number = match response {
@@ -68,7 +69,7 @@ pub(crate) fn answer_numbers(response: &Response) -> (i16, i64) {
     (code_of(response), number)
 }
 
-/// An entry of the history as a line of the trace.
+/// Formats a history event as a trace line.
 pub(crate) fn event_text(event: &Event) -> String {
     match event {
         Event::Sent { app, part, txn, pid, epoch, sequence } => format!(
@@ -103,7 +104,8 @@ pub(crate) fn event_text(event: &Event) -> String {
     }
 }
 
-/// Whom and what a request is about, after its name: producer id and epoch, partitions.
+/// Formats the details that follow a request's name in the trace, such as the producer id, epoch
+/// and partitions.
 pub(crate) fn request_text(request: &Request) -> String {
     match request {
         Request::Produce(produce) => {
@@ -148,7 +150,7 @@ pub(crate) fn request_text(request: &Request) -> String {
     }
 }
 
-/// What an answer says, after its code: identities, offsets.
+/// Formats the details that follow a response's error code in the trace, such as ids and offsets.
 pub(crate) fn answer_text(response: &Response) -> String {
     let (_, number) = answer_numbers(response);
     match response {

@@ -1,100 +1,101 @@
-//! Faults that a scenario pins to named points: all other choices stay dull.
+//! Faults that a scenario injects at named points. All other choices take their default.
 
 use verdict_core::marks::Mark;
 
 use crate::history::{ClientId, Part};
 
-/// Where a pinned fault strikes.
+/// The point at which a scripted fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum At {
-    /// Right after the core passed a mark.
+    /// Immediately after the core hits a coverage mark.
     Mark(Mark),
-    /// When a client sends a request of this kind.
+    /// When a client sends a request of this API.
     Request {
-        /// The request's name, such as `EndTxn`.
+        /// The API name, such as `EndTxn`.
         api: String,
-        /// Only of this client.
+        /// If set, matches only requests from this client.
         client: Option<ClientId>,
     },
-    /// When a node answers a request of this kind.
+    /// When a node responds to a request of this API.
     Response {
-        /// The request's name, such as `EndTxn`.
+        /// The API name, such as `EndTxn`.
         api: String,
-        /// Only to this client.
+        /// If set, matches only responses to this client.
         client: Option<ClientId>,
     },
-    /// When a node asks for a file operation of this kind.
+    /// When a node submits a file operation of this kind.
     Disk {
         /// The operation's name, such as `WriteSync`.
         op: String,
-        /// Only on paths that begin so.
+        /// Matches only paths with this prefix.
         path: String,
     },
-    /// When a broker asks the bucket for an operation of this kind.
+    /// When a broker submits a bucket operation of this kind.
     Bucket {
         /// The operation's name, such as `create`.
         op: String,
-        /// Only on names that have this in them.
+        /// Matches only keys that contain this string.
         path: String,
-        /// Only of this broker.
+        /// If set, matches only operations of this broker.
         member: Option<usize>,
     },
-    /// When a node is ready again for the nth time.
+    /// When a node becomes ready.
     Ready,
-    /// At a point of the world's time, in microseconds.
+    /// At a simulated time, in microseconds.
     Time(u64),
 }
 
-/// What a pinned fault does.
+/// The effect of a scripted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// The node dies and comes back after so many microseconds.
+    /// The node crashes and restarts after the given number of microseconds.
     Crash(u64),
-    /// Of a write to the journal only the first so many frames (turns) become durable, and the
-    /// node dies; it comes back after so many microseconds.
+    /// A torn journal write: only the given number of frames (turns) become durable. The node then
+    /// crashes and restarts after the given number of microseconds.
     Tear(u64, u64),
-    /// The message is lost and its connection cut.
+    /// The message is lost and its connection is closed.
     Drop,
-    /// The message takes so many microseconds longer.
+    /// The message is delayed by the given number of microseconds.
     Delay(u64),
-    /// The file operation fails.
+    /// The file operation fails with an I/O error.
     DiskIo,
-    /// The file operation finds no space.
+    /// The file operation fails because the disk is full.
     DiskNoSpace,
-    /// The bucket does it so many microseconds later than asked, and nobody hears of it.
+    /// The bucket applies the operation after the given number of microseconds, and the response is
+    /// lost.
     Unheard(u64),
-    /// The bucket does it, and says that there was one before.
+    /// The bucket applies the conditional PUT but reports that the object already exists.
     Repeated,
-    /// The bucket does not do it, and says that there is one.
+    /// The bucket does not apply the conditional PUT and reports that the object already exists.
     Conflict,
-    /// The broker that asks does not reach the bucket for so many microseconds.
+    /// The requesting broker cannot reach the bucket for the given number of microseconds.
     Cut(u64),
-    /// The client stops for so many microseconds.
+    /// The client is paused for the given number of microseconds.
     PauseClient(ClientId, u64),
-    /// The wall clock jumps by so many milliseconds.
+    /// The wall clock jumps by the given number of milliseconds.
     ClockJump(i64),
-    /// A partition gets another leader: the topic, the partition, the broker, and after how many
-    /// microseconds the others hear of it.
+    /// A partition changes leader. The fields are the topic, the partition, the new leader, and the
+    /// delay in microseconds until the other brokers are notified.
     Move(MovedTopic, i32, usize, u64),
-    /// When the node starts next, its disk has come to harm.
+    /// The node's disk is damaged before its next start.
     Harm(Harm),
 }
 
-/// What happens to the disk of a node that is down.
+/// Damage to the disk of a node that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Harm {
-    /// The checkpoint file and its copy are gone.
+    /// The checkpoint file and its copy are deleted.
     LoseCheckpoints,
-    /// A segment of a partition is gone; the oldest one is number 0.
+    /// A segment of a partition is deleted. The oldest segment has index 0.
     LoseSegment(Part, usize),
-    /// A bit of the oldest segment of a partition has turned.
+    /// A bit is flipped in the oldest segment of a partition.
     Rot(Part),
 }
 
-/// A topic whose partitions a scenario moves.
+/// A topic whose partition leaders a scenario can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MovedTopic {
-    /// The one topic of the clients.
+    /// The topic that the clients use.
     Records,
     /// `__transaction_state`.
     Transactions,
@@ -103,7 +104,7 @@ pub enum MovedTopic {
 }
 
 impl MovedTopic {
-    /// Its name.
+    /// Returns the topic name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -114,29 +115,29 @@ impl MovedTopic {
     }
 }
 
-/// A pinned fault.
+/// A fault that a scenario injects at a specific point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pin {
-    /// Where.
+    /// The trigger.
     pub at: At,
-    /// On which occurrence, from 1 on.
+    /// The occurrence of the trigger on which the fault fires, starting at 1.
     pub nth: u64,
-    /// What.
+    /// The effect.
     pub act: Act,
-    /// Counts only what comes after this mark was hit.
+    /// If set, occurrences are counted only after this coverage mark has been hit.
     after: Option<Mark>,
     seen: u64,
     fired: bool,
 }
 
 impl Pin {
-    /// A fault at the nth occurrence of something.
+    /// Creates a fault that fires on the `nth` occurrence of a trigger.
     #[must_use]
     pub const fn new(at: At, nth: u64, act: Act) -> Self {
         Self { at, nth, act, after: None, seen: 0, fired: false }
     }
 
-    /// The same, counting only from the first hit of a mark on.
+    /// Counts occurrences only after the first hit of `mark`.
     #[must_use]
     pub const fn after(mut self, mark: Option<Mark>) -> Self {
         self.after = mark;
@@ -144,29 +145,29 @@ impl Pin {
     }
 }
 
-/// The pinned faults of a world.
+/// The scripted faults of a world.
 #[derive(Clone, Debug, Default)]
 pub struct Pins(Vec<Pin>);
 
 impl Pins {
-    /// These faults.
+    /// Creates a set of scripted faults.
     #[must_use]
     pub const fn new(pins: Vec<Pin>) -> Self {
         Self(pins)
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no scripted faults.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The faults that never struck, in words.
+    /// Returns the triggers of the faults that never fired.
     pub fn unused(&self) -> impl Iterator<Item = &At> {
         self.0.iter().filter(|pin| !pin.fired).map(|pin| &pin.at)
     }
 
-    /// The pins at points of time.
+    /// Returns the faults that fire at a fixed time.
     pub(super) fn times(&self) -> impl Iterator<Item = (u64, Act)> {
         self.0.iter().filter_map(|pin| match pin.at {
             At::Time(at) => Some((at, pin.act)),
@@ -228,7 +229,8 @@ impl Pins {
         }
     }
 
-    /// Marks were hit: `count` tells how often in all.
+    /// Fires the first fault whose coverage mark has been hit often enough. `count` returns the
+    /// total hits of a mark.
     pub(super) fn marks(&mut self, count: impl Fn(Mark) -> u64) -> Option<Act> {
         let pin = self
             .0

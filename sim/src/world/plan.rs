@@ -1,4 +1,4 @@
-//! What a world is made of: settings of the broker, clients and their steps, faults.
+//! Generates the plan of a world: broker configuration, clients and their steps, and fault rates.
 
 use verdict_core::config::BrokerConfig;
 
@@ -16,54 +16,57 @@ use crate::clients::{
 use crate::clients::{Workload, draw_sends, draw_transactions, put_sleep};
 use crate::history::{ClientId, Part};
 
-/// Everything that is fixed before a world begins.
+/// The parameters of a world that are fixed before it starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Properties of the broker, under Kafka's names.
+    /// The broker properties, with Kafka's names.
     pub properties: Vec<(String, String)>,
-    /// Partitions of the topic.
+    /// The number of partitions of the topic.
     pub parts: Part,
-    /// Groups whose offsets are committed.
+    /// The number of groups that commit offsets.
     pub groups: u16,
-    /// The clients; number 0 is the auditor and not among them.
+    /// The clients, starting with client 1. Client 0 is the auditor, which is not in this list.
     pub clients: Vec<Client>,
-    /// The faults.
+    /// The fault rates.
     pub profile: Profile,
-    /// When faults end at the latest, in microseconds.
+    /// The latest time at which faults stop, in microseconds.
     pub work_us: u64,
-    /// How many times longer than in a large world clients rest that nobody waits for.
+    /// The multiplier for the idle time of background clients; 1 in a large world.
     pub leisure: u64,
-    /// How many times more often than `profile` says faults strike while there is work.
+    /// The multiplier for the fault rates in `profile` during the work phase.
     pub intensity: u32,
-    /// Whether producers are forgotten within the run.
+    /// Whether producer state expires within the run.
     pub forgets_producers: bool,
-    /// Whether producer epochs are near their end after the first orderly stop.
+    /// Whether producer epochs are advanced to near exhaustion at the first clean shutdown.
     pub ages_epochs: bool,
-    /// How often, in 10,000, the checkpoint is gone when a crash leaves a hole in a log. After that
-    /// not much is judged, so large worlds, where holes are frequent, do without.
+    /// The probability, out of 10,000, that the checkpoint is lost when a crash leaves a hole in a
+    /// log. The oracles can check little after that, so it is 0 in large worlds, where holes are
+    /// frequent.
     pub holes_rot: u32,
-    /// Whether the clients' topic is compacted, and then whether tombstones go within the run.
+    /// `Some` if the clients' topic is compacted. The value is whether tombstones expire within the
+    /// run.
     pub compacts: Option<bool>,
-    /// Whether the last group has members that consume, transform and produce.
+    /// Whether the last group has members that run a consume-transform-produce loop.
     pub pipeline: bool,
-    /// Whether the topic of the groups' offsets is created by whoever needs it first.
+    /// Whether `__consumer_offsets` is created on demand, by the first client that needs it.
     pub late_groups: bool,
-    /// How long a transaction may stay open before the sweep aborts it, in ms.
+    /// The transaction timeout, in ms.
     pub timeout_ms: i32,
-    /// `group.max.size` from the second life of a node on: somebody changed it meanwhile.
+    /// `group.max.size` from the second incarnation of a node on, as if an operator had changed it.
     pub later_group_size: Option<i32>,
-    /// Whether power may be lost where the broker promises no durability.
+    /// Whether power loss is injected with `durability=os`.
     pub loses_power: bool,
-    /// Whether somebody has put a folder of their own into the data directory.
+    /// Whether the data directory contains a directory that the broker does not own.
     pub has_bystander: bool,
-    /// The disk acknowledges syncs that it does not do: the canary, which has to be found.
+    /// Whether the disk acknowledges syncs without performing them. This is the canary, which the
+    /// oracles must detect.
     pub lying_disk: bool,
     /// The brokers.
     pub brokers: Brokers,
 }
 
 impl Plan {
-    /// One broker, no clients, and nothing that goes wrong.
+    /// Returns a plan with one broker, no clients and no faults.
     #[must_use]
     pub fn dull() -> Self {
         Self {
@@ -91,23 +94,25 @@ impl Plan {
     }
 }
 
-/// How many brokers there are.
+/// The number of brokers and their cluster configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Brokers {
-    /// One is a sole node, more are members of a cluster.
+    /// The number of brokers. A single broker without a bucket is standalone.
     pub count: usize,
-    /// Those that do not know WriteTxnMarkers v2 (KIP-1228).
+    /// The indexes of the older brokers that do not support WriteTxnMarkers v2 (KIP-1228).
     pub of_old: Vec<usize>,
-    /// Who leads the first partition of `__transaction_state`; the others follow in turn.
+    /// The leader of the first partition of `__transaction_state`. The other partitions are
+    /// assigned round-robin.
     pub first_leader: usize,
-    /// Whether clients ask the brokers who leads; else the world tells them.
+    /// Whether clients discover leaders with Metadata and FindCoordinator requests. Otherwise the
+    /// world provides them.
     pub asked: bool,
-    /// Whether they keep their logs in a bucket.
+    /// Whether the brokers store their logs in a bucket.
     pub bucket: bool,
 }
 
 impl Brokers {
-    /// Mostly one; a cluster in one seed of eight.
+    /// Chooses a cluster for one seed in eight, and otherwise a single broker.
     fn draw(choices: &mut Source, profile: &mut Profile) -> Self {
         let count = match choices.below(Label::Brokers, 16) {
             14 => 2,
@@ -118,7 +123,7 @@ impl Brokers {
             (0..count as usize).filter(|_| choices.below(Label::Brokers, 6) == 5).collect();
         let first_leader = choices.below(Label::Brokers, count) as usize;
         profile.draw_between_brokers(choices);
-        // A member reads no logs but those it has written since it began to lead.
+        // A clustered broker only reads logs that it has written since it became the leader.
         for fault in [Fault::NewerRecord, Fault::CheckpointLost] {
             profile.set(fault, 0);
         }
@@ -126,8 +131,8 @@ impl Brokers {
         Self { count: count as usize, of_old, first_leader, asked, bucket: false }
     }
 
-    /// In one world of ten, unless it is said, these are others: one to three that keep their logs
-    /// in a bucket.
+    /// In one world in ten, unless `given` decides it, replaces these brokers with one to three
+    /// that store their logs in a bucket.
     fn or_in_bucket(
         self,
         choices: &mut Source,
@@ -149,7 +154,8 @@ impl Brokers {
                 profile.set(fault, 0);
             }
         }
-        // A member needs several answers of the bucket before it leads anything.
+        // A broker needs several bucket round trips before it leads a partition, so cap the crash
+        // rate.
         profile.set(Fault::Crash, profile.rate(Fault::Crash).min(40));
         let lease_ms = [1_000, 300, 3_000][choices.below(Label::Bucket, 3) as usize];
         set("verdict.lease.ms", lease_ms.to_string());
@@ -163,10 +169,11 @@ impl Brokers {
     }
 }
 
-/// Milliseconds between sweeps for transactions that timed out, in every world.
+/// The interval between checks for timed-out transactions in every world, in ms.
 pub const SWEEP_MS: u64 = 200;
 
-/// The properties every world begins with: few internal partitions, a small journal, fast sweeps.
+/// Returns the base properties of every world: few internal partitions, a small journal and
+/// frequent checks for timed-out transactions.
 #[must_use]
 pub fn base_properties() -> Vec<(String, String)> {
     [
@@ -182,11 +189,11 @@ pub fn base_properties() -> Vec<(String, String)> {
     .collect()
 }
 
-/// A configuration with these properties.
+/// Builds a broker configuration from properties.
 ///
 /// # Errors
 ///
-/// When the core does not take one of them.
+/// Returns an error if the core rejects one of the properties.
 pub fn broker_config(properties: &[(String, String)]) -> Result<BrokerConfig, String> {
     let mut config = BrokerConfig::default();
     for (key, value) in properties.iter().filter(|(key, _)| !is_later(key)) {
@@ -203,8 +210,8 @@ pub(super) fn set_property(
 ) -> Result<(), String> {
     let number = || value.parse().map_err(|error| format!("{key}={value}: {error}"));
     match key {
-        // Smaller than the properties may be: a world is short, and is to see the journal go
-        // round and segments roll.
+        // These bypass the minimum values of the real properties, so that the journal wraps and
+        // segments roll within a short run.
         "sim.journal.bytes" => config.verdict_journal_bytes = number()?,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
@@ -214,8 +221,8 @@ pub(super) fn set_property(
 }
 
 impl Plan {
-    /// Draws a standard world, but for what is given of it: clients, their steps, settings, and a
-    /// random subset of faults.
+    /// Generates a standard world: clients, their steps, the configuration and a random subset of
+    /// faults. Parameters that are set in `given` are not chosen at random.
     #[must_use]
     pub fn draw(choices: &mut Source, given: Given) -> Self {
         let size = Size::draw(choices, given.size);
@@ -265,7 +272,7 @@ impl Plan {
         let work_us = if forgets { 25_000_000 } else { u64::from(work_ms) * 1_000 };
         let late_groups = draw_late_groups(choices, alone && !pipeline);
         draw_newest(choices, &drawn, &mut properties, &mut clients);
-        // Without durability a loss of power leaves holes nearly always.
+        // With `durability=os`, a power loss almost always leaves holes.
         let holes_rot = if alone && size != Size::Large && !loses_power { 8_000 } else { 0 };
         Self {
             properties,
@@ -277,7 +284,7 @@ impl Plan {
             leisure: scale.leisure,
             intensity,
             forgets_producers: forgets,
-            // A loss of power may take back what was moved.
+            // A power loss could roll back the edited epochs.
             ages_epochs: ages_epochs && !loses_power,
             holes_rot,
             compacts,
@@ -292,7 +299,7 @@ impl Plan {
         }
     }
 
-    /// What is around the brokers, when they are several.
+    /// Returns the cluster environment, or `None` for a standalone broker.
     pub(super) fn cluster(&self, config: &BrokerConfig) -> Option<Cluster> {
         let Brokers { count, of_old, first_leader, asked, bucket } = &self.brokers;
         let internal =
@@ -303,7 +310,7 @@ impl Plan {
     }
 }
 
-/// Whether idle producers are forgotten.
+/// Decides whether the state of idle producers expires within the run.
 fn draw_forgetting(
     choices: &mut Source,
     profile: &mut Profile,
@@ -311,7 +318,7 @@ fn draw_forgetting(
 ) -> bool {
     let forgets = choices.below(Label::Property, 8) == 7;
     if forgets {
-        // Longer than any batch may be under way, which the settings below see to.
+        // Longer than any batch can be in flight, given that the faults below are disabled.
         set("producer.id.expiration.ms", "16000".to_owned());
         set("producer.id.expiration.check.interval.ms", "300".to_owned());
         for fault in [Fault::RequestDelayed, Fault::ClockJump, Fault::ResponseDelayed] {
@@ -321,8 +328,8 @@ fn draw_forgetting(
     forgets
 }
 
-/// What came to the worlds later, so that they are as they were but for it. Gives back what
-/// [`draw_cleaning`] does.
+/// Draws the features that were added to the simulator later. They come after the other choices so
+/// that existing seeds are otherwise unchanged. Returns the result of [`draw_cleaning`].
 fn draw_last(
     choices: &mut Source,
     drawn: &Drawn,
@@ -335,7 +342,7 @@ fn draw_last(
     compacts
 }
 
-/// As [`draw_last`], behind the rest.
+/// Like [`draw_last`], for the features that were added after those.
 fn draw_newest(
     choices: &mut Source,
     drawn: &Drawn,
@@ -348,7 +355,8 @@ fn draw_newest(
     clients.extend(exams::draw(choices, drawn.alone && !drawn.loses_power).map(Client::Examiner));
 }
 
-/// In one world of four logs take small batches only, and many groups have offsets that go at once.
+/// In one world in four, limits the batch size and makes the admin client commit offsets for many
+/// groups, so that many offsets are deleted at once.
 fn draw_small_batches(
     choices: &mut Source,
     properties: &mut Vec<(String, String)>,
@@ -357,7 +365,7 @@ fn draw_small_batches(
     if choices.below(Label::Property, 4) < 3 {
         return;
     }
-    // Room for the largest batch that a client of these worlds writes.
+    // Large enough for the largest batch that a simulated client writes.
     properties.push(("message.max.bytes".to_owned(), "20000".to_owned()));
     for client in clients {
         if let Client::Admin(admin) = client {
@@ -366,8 +374,8 @@ fn draw_small_batches(
     }
 }
 
-/// In one world of six with one durable broker somebody has rights that come and go; the others may do
-/// everything.
+/// In one in six worlds with a durable standalone broker, adds a client whose ACLs are repeatedly
+/// created and deleted. The other clients are super users.
 fn draw_guest(
     choices: &mut Source,
     drawn: &Drawn,
@@ -386,8 +394,8 @@ fn draw_guest(
     clients.push(Client::Guard(Guard::new(client + 1)));
 }
 
-/// In one world of three, logs are cleaned all the time: the internal ones, and every second time
-/// the clients' topic too. Drawn last, so that the other worlds are as they were.
+/// In one world in three, runs log compaction continuously on the internal topics, and in half of
+/// those also on the clients' topic. Drawn late so that other worlds are unchanged.
 fn draw_cleaning(choices: &mut Source, properties: &mut Vec<(String, String)>) -> Option<bool> {
     if choices.below(Label::Property, 3) < 2 {
         return None;
@@ -395,7 +403,7 @@ fn draw_cleaning(choices: &mut Source, properties: &mut Vec<(String, String)>) -
     let mut set = |key: &str, value: &str| properties.push((key.to_owned(), value.to_owned()));
     set("log.cleaner.backoff.ms", "150");
     set("log.cleaner.min.cleanable.ratio", "0");
-    // A day is more than the clock jumps in a world.
+    // One day exceeds the clock jumps of any run.
     let (retention_ms, expire) = [("0", true), ("400", true), ("86400000", false)]
         [choices.below(Label::Property, 3) as usize];
     set("log.cleaner.delete.retention.ms", retention_ms);
@@ -411,8 +419,9 @@ fn draw_cleaning(choices: &mut Source, properties: &mut Vec<(String, String)>) -
     compacts.then_some(expire)
 }
 
-/// Whether producer epochs are near their end after the first orderly stop. They end once for each
-/// id, and what matters is a crash just then.
+/// Decides whether producer epochs are advanced to near exhaustion at the first clean shutdown.
+/// Each id exhausts its epochs only once and the interesting case is a crash at that moment, so
+/// this also raises the shutdown and crash rates.
 fn draw_aging(choices: &mut impl Choices, profile: &mut Profile) -> bool {
     let ages_epochs = choices.below(Label::Property, 4) == 3;
     if ages_epochs {
@@ -422,36 +431,37 @@ fn draw_aging(choices: &mut impl Choices, profile: &mut Profile) -> bool {
     ages_epochs
 }
 
-/// In one world of three where that is `possible` nobody has looked for a group's coordinator when
-/// the work begins, so that `__consumer_offsets` is created in the midst of it.
+/// In one in three worlds where it is `possible`, no client has looked up a group coordinator
+/// before the work phase, so that `__consumer_offsets` is created during it.
 fn draw_late_groups(choices: &mut impl Choices, possible: bool) -> bool {
     choices.below(Label::Property, 3) == 2 && possible
 }
 
-/// What was drawn of a world before its clients are.
+/// The parameters of a world that are chosen before its clients.
 pub(super) struct Drawn {
-    /// The group that consumes, transforms and produces, if there is one.
+    /// The consume-transform-produce group, if any.
     pub(super) group: Option<Group>,
     pub(super) parts: Part,
     pub(super) groups: u16,
     pub(super) timeout_ms: i32,
-    /// The level of the feature transaction.version.
+    /// The level of the `transaction.version` feature.
     pub(super) version: i16,
-    /// Transactional ids so long that their tombstones do not fit into one batch.
+    /// Whether transactional ids are so long that their tombstones do not fit in one batch.
     long_ids: bool,
-    /// One broker, not several.
+    /// Whether the broker is standalone.
     pub(super) alone: bool,
-    /// Power may be lost together with what a database outside relies on.
+    /// Whether a power loss can discard data that an external database relies on.
     pub(super) loses_power: bool,
-    /// How much there is of everything.
+    /// The ranges for the world's size.
     scale: Scale,
-    /// A producer sleeps until it is forgotten, in a world that would end before.
+    /// Whether a producer sleeps until its state expires, in a world that would otherwise end
+    /// before that.
     sleeps: bool,
 }
 
 impl Drawn {
-    /// Lets the first producer sleep for longer than producers are remembered, where they are
-    /// forgotten and the world would be over before.
+    /// Makes the first producer sleep for longer than the producer id expiration, if `sleeps` is
+    /// set.
     fn put_sleep(&self, choices: &mut impl Choices, client: ClientId, ops: &mut Vec<Op>) {
         if self.sleeps && client == 1 {
             put_sleep(choices, ops, 16_500);
@@ -459,7 +469,7 @@ impl Drawn {
     }
 }
 
-/// The clients, and the number of partitions with those that one client has for itself.
+/// Returns the clients and the total number of partitions, including those private to one client.
 fn draw_clients(choices: &mut Source, drawn: &Drawn) -> (Vec<Client>, Part) {
     let &Drawn { parts: common, groups, timeout_ms, version, long_ids, .. } = drawn;
     let mut parts = common;
@@ -471,7 +481,7 @@ fn draw_clients(choices: &mut Source, drawn: &Drawn) -> (Vec<Client>, Part) {
         let client = clients.len() as ClientId + 1;
         let choices = &mut choices.of(client);
         let kind = match choices.below(Label::ClientKind, 5) {
-            // A client learns from ApiVersions that the cluster is of old, nearly always.
+            // A client almost always detects an older transaction version through ApiVersions.
             0 | 1 if version == 2 || choices.below(Label::ClientKind, 8) == 7 => ProducerKind::V2,
             0..=3 => ProducerKind::Classic,
             _ => ProducerKind::Idempotent,
@@ -491,7 +501,7 @@ fn draw_clients(choices: &mut Source, drawn: &Drawn) -> (Vec<Client>, Part) {
             clients.push(Client::Producer(Box::new(producer)));
             continue;
         }
-        // Some share their id with the transactional producer before it.
+        // Some producers share their transactional id with the previous transactional producer.
         let odds = scale.shared_ids;
         let shared = ids > 0 && choices.below(Label::ClientKind, odds) + 1 == odds;
         ids += u32::from(!shared);
@@ -534,7 +544,7 @@ fn draw_clients(choices: &mut Source, drawn: &Drawn) -> (Vec<Client>, Part) {
     (clients, parts)
 }
 
-/// A reader of each isolation, in a session or without.
+/// Adds one consumer for each isolation level, with or without a fetch session.
 fn draw_readers(choices: &mut Source, drawn: &Drawn, parts: Part, clients: &mut Vec<Client>) {
     let scale = &drawn.scale;
     for committed in [true, false] {
@@ -549,7 +559,7 @@ fn draw_readers(choices: &mut Source, drawn: &Drawn, parts: Part, clients: &mut 
     }
 }
 
-/// How often checkpoints are, and how large segments, cache and journal.
+/// Chooses the checkpoint interval and the sizes of the segments, the cache and the journal.
 fn draw_store(choices: &mut Source, scale: &Scale, set: &mut impl FnMut(&str, String)) {
     set(
         "verdict.checkpoint.interval.ms",
@@ -567,7 +577,7 @@ fn draw_store(choices: &mut Source, scale: &Scale, set: &mut impl FnMut(&str, St
         "sim.journal.bytes",
         scale.journal_bytes[choices.below(Label::Property, 4) as usize].to_string(),
     );
-    // Most worlds keep to the journal, where turns fail in more ways.
+    // Most worlds write all batches through the journal, where turns have more failure modes.
     if let Some(bytes) =
         (choices.below(Label::Placing, 8) as usize).checked_sub(5).map(|size| [0, 200, 1_000][size])
     {
@@ -575,8 +585,9 @@ fn draw_store(choices: &mut Source, scale: &Scale, set: &mut impl FnMut(&str, St
     }
 }
 
-/// How soon segments are closed and deleted, and how many fetch sessions there may be.
-/// Retention only where it is `allowed`: what members made of records is counted at the end.
+/// Chooses when segments are rolled and deleted, and the limit on fetch sessions. Retention is
+/// enabled only if `allowed`, because the output of group members is compared with their input at
+/// the end.
 fn draw_deletion(choices: &mut Source, allowed: bool, set: &mut impl FnMut(&str, String)) {
     let roll_ms = [300, 2_000];
     match choices.below(Label::Property, 8) {
@@ -599,12 +610,14 @@ fn draw_deletion(choices: &mut Source, allowed: bool, set: &mut impl FnMut(&str,
     }
 }
 
-/// Short enough, now and then, for a batch to arrive when its transaction is over.
+/// Chooses a delivery timeout that is sometimes short enough for a batch to arrive after its
+/// transaction has ended.
 fn draw_delivery_timeout(choices: &mut impl Choices) -> u64 {
     [12_000_000, 1_100_000][choices.below(Label::Property, 2) as usize]
 }
 
-/// Long enough, now and then, for checkpoints, restarts and deletions before a batch is repeated.
+/// Chooses a backoff that is sometimes long enough for checkpoints, restarts and deletions to
+/// happen before a retry.
 fn draw_back_off(choices: &mut impl Choices) -> u64 {
     [30_000, 30_000, 700_000][choices.below(Label::Property, 3) as usize]
 }

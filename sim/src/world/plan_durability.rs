@@ -1,13 +1,16 @@
-//! Worlds whose broker has `durability=os`: acknowledged means in the page cache.
+//! Worlds whose broker runs with `durability=os`, where an acknowledged write may only be in the
+//! page cache.
 //!
-//! Only of sole brokers. What their deaths take is in [`crate::disk`], what is promised in
-//! `docs/fault-model.md`.
+//! This applies to standalone brokers only. [`crate::disk`] models what a crash loses, and
+//! `docs/fault-model.md` states the guarantees.
 
 use crate::choices::{Choices, Fault, Label, Profile, Source};
 
-/// One world in five is such a one, unless it is said (`given`). Its faults are those that the mode
-/// can tell from a loss of power: not bits that turn in batches which only the journal names. Gives
-/// back whether power is lost at all; in the others only processes die, and everything is kept.
+/// Chooses `durability=os` for one world in five, unless `given` decides it. Bit rot is disabled,
+/// because in batches that the journal only references this mode cannot distinguish it from a power
+/// loss.
+///
+/// Returns whether power loss is injected. Otherwise only the process crashes, and no data is lost.
 pub(super) fn draw_durability(
     choices: &mut Source,
     given: Option<bool>,
@@ -23,21 +26,22 @@ pub(super) fn draw_durability(
         return false;
     }
     set("verdict.durability", "os".to_owned());
-    // Half of them place batches as the other worlds do, half always: that is what the mode is for.
-    // Drawn from other lanes than the mode, so that a world is the same whether that was said or not.
+    // Half of these worlds use direct segment writes as often as other worlds do. The rest always
+    // enable them, since the mode is designed for that. This uses a different choice stream than
+    // the mode, so the world is the same whether or not the mode was given.
     if let Some(size) = (choices.below(Label::Placing, 6) as usize).checked_sub(3) {
         set("verdict.place.bytes", [0, 200, 1_000][size].to_string());
     }
     profile.set(Fault::Rot, 0);
     let loses_power = choices.below(Label::Death, 2) == 1;
     if loses_power {
-        // Without a checkpoint nothing tells turns that a loss of power took out of the journal's
-        // middle from those that the checkpoint covered.
+        // Without a checkpoint, turns that a power loss removed from the middle of the journal
+        // cannot be distinguished from turns that the checkpoint covered.
         profile.set(Fault::CheckpointLost, 0);
-        // Nor is a record superseded for good by one that is not durable.
+        // A record that is not durable also cannot permanently supersede an earlier one.
         profile.set(Fault::NewerRecord, 0);
     } else {
-        // What a sync failed to write is as good as lost, and only a loss of power shows that.
+        // Data from a failed sync is effectively lost, but only a power loss reveals that.
         profile.set(Fault::SyncFails, 0);
     }
     loses_power

@@ -1,24 +1,25 @@
-//! The group of a world whose members consume, transform and produce: the coordinator's settings,
-//! the protocols its members speak, its members.
+//! Generates the consume-transform-produce group of a world: the coordinator's configuration, the
+//! group protocols and the members.
 
 use super::plan::Drawn;
 use crate::choices::{Choices, Label, Source};
 use crate::clients::{Client, Member, MemberPlan, ProducerKind, Timeouts};
 use crate::history::{ClientId, GroupProtocol, Part};
 
-/// What was drawn of the group before its members are.
+/// The parameters of the group that are chosen before its members.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     members: u32,
-    /// To how many members it is limited after the first restart.
+    /// The maximum group size after the first restart.
     pub(super) later_size: Option<i32>,
-    /// The one protocol of its members; `None` for some of each, which change.
+    /// The protocol of all members, or `None` if members use both protocols and switch between
+    /// them.
     protocol: Option<GroupProtocol>,
     consumer_session_ms: i32,
 }
 
 impl Group {
-    /// What the coordinator is told, how many members there are, and what they speak.
+    /// Chooses the coordinator's configuration, the number of members and their protocol.
     pub(super) fn draw(choices: &mut Source, set: &mut impl FnMut(&str, String)) -> Self {
         let members = 2 + choices.below(Label::Size, 3);
         set("group.min.session.timeout.ms", "300".to_owned());
@@ -42,8 +43,8 @@ impl Group {
         Self { members, later_size, protocol, consumer_session_ms }
     }
 
-    /// The members, who read the common partitions; gives back how many more partitions there are
-    /// for what they write, from `first` on.
+    /// Adds the members, which consume the shared partitions. Returns the number of output
+    /// partitions, which are numbered from `first`.
     pub(super) fn draw_members(
         &self,
         choices: &mut Source,
@@ -100,7 +101,8 @@ impl Group {
     }
 }
 
-/// Gives back `group.consumer.session.timeout.ms`.
+/// Chooses the configuration for consumer groups (KIP-848) and returns
+/// `group.consumer.session.timeout.ms`.
 fn draw_consumer_settings(
     choices: &mut Source,
     members: u32,

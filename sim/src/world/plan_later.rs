@@ -1,13 +1,13 @@
-//! Settings that somebody changes while a broker is down, and changes back: every second life has
-//! them. They are among the properties of a world, with a word before their names.
+//! Configuration changes across restarts. Every second incarnation of a broker uses these
+//! overrides. They are stored among the world's properties, with a prefix.
 
 use crate::choices::{Choices, Label, Source};
 
-/// Before the name of a property that only every second life has.
+/// The prefix of properties that apply only to every second incarnation.
 const LATER: &str = "later.";
 
-/// In one world of four with one broker: what a broker may be told at any start without a client
-/// that has to notice.
+/// In one in four worlds with a standalone broker, chooses overrides for properties that can change
+/// at any restart without affecting clients.
 pub(super) fn draw_later(
     choices: &mut Source,
     alone: bool,
@@ -18,7 +18,7 @@ pub(super) fn draw_later(
     }
     let syncs = !properties.iter().any(|(key, value)| key == "verdict.durability" && value == "os");
     let mut later = |key: &str, values: &[&str]| {
-        // Half of them stay as they are.
+        // Each property is left unchanged half of the time.
         let drawn = choices.below(Label::Later, 2 * values.len() as u32) as usize;
         if let Some(value) = values.get(drawn) {
             properties.push((format!("{LATER}{key}"), (*value).to_owned()));
@@ -35,12 +35,12 @@ pub(super) fn draw_later(
     later("transaction.state.log.num.partitions", &["1", "3"]);
 }
 
-/// Whether a property is one of those.
+/// Returns whether a property is a restart override.
 pub(super) fn is_later(key: &str) -> bool {
     key.starts_with(LATER)
 }
 
-/// Those properties, under the names that they have in the life that begins with them.
+/// Returns the restart overrides with their prefix removed.
 pub(super) fn of_every_second_life(properties: &[(String, String)]) -> Vec<(String, String)> {
     let later = |(key, value): &(String, String)| {
         Some((key.strip_prefix(LATER)?.to_owned(), value.clone()))

@@ -1,16 +1,17 @@
-//! The clients of a world that commit together with a database, and the administrator that moves the
-//! level of `transaction.version` under everybody.
+//! Generates the clients that use two-phase commit with an external database, and the admin client
+//! that changes `transaction.version` during the run.
 
 use super::plan::Drawn;
 use crate::choices::{Choices, Label, Source};
 use crate::clients::{Admin, Client, TwoPhase};
 use crate::history::ClientId;
 
-/// The number of the first transactional id, far from the producers' and the members'.
+/// The number of the first transactional id, chosen not to collide with those of producers and
+/// group members.
 const FIRST_ID: u32 = 2_000;
 
-/// In one world of four there is one or two of them, who may share an id and a database. Drawn last,
-/// so that the other worlds are as they were.
+/// In one world in four, adds one or two two-phase commit clients, which may share a transactional
+/// id and a database. Drawn late so that other worlds are unchanged.
 pub(super) fn draw_two_phase(
     choices: &mut Source,
     drawn: &Drawn,
@@ -34,7 +35,8 @@ pub(super) fn draw_two_phase(
     }
 }
 
-/// In one world of eight an administrator moves the level, with every transaction in whatever state.
+/// In one world in eight, adds an admin client that changes the feature level regardless of the
+/// state of open transactions.
 pub(super) fn draw_levels(choices: &mut Source, drawn: &Drawn, clients: &mut Vec<Client>) {
     let may = drawn.alone && drawn.group.is_none();
     if !may || choices.below(Label::Property, 8) < 7 {

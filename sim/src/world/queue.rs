@@ -1,4 +1,4 @@
-//! What will happen, in the order of time; at one time in the order it was planned.
+//! The queue of scheduled events, ordered by time and then by insertion order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,16 +12,16 @@ use super::cluster::bucket::Fate;
 use super::pins::Act;
 use crate::history::ClientId;
 
-/// Something that will happen.
+/// An event that is scheduled for a simulated time.
 #[derive(Clone, Debug)]
 pub(super) enum Happening {
-    /// A client asked to be woken.
+    /// A client's timer fires.
     Wake { client: ClientId },
     /// A request reaches a broker.
     Arrive { conn: ConnId, corr: u32, version: i16, request: Box<Request> },
-    /// A broker learns that a connection is closed.
+    /// A broker detects that a connection is closed.
     ConnClosed { conn: ConnId },
-    /// An answer reaches a client; `of_old` if it is of a broker that is replaced and has not heard.
+    /// A response reaches a client. `of_old` is set if it came from a stale leader.
     Answer {
         client: ClientId,
         conn: ConnId,
@@ -30,34 +30,34 @@ pub(super) enum Happening {
         of_old: bool,
         response: Box<Response>,
     },
-    /// A client learns that a connection is gone.
+    /// A client detects that a connection is closed.
     Cut { client: ClientId, conn: ConnId },
-    /// A node's timer.
+    /// A node's timer fires.
     Tick { broker: usize, life: u32 },
-    /// A file operation ends.
+    /// A file operation completes.
     FileDone { broker: usize, life: u32, lane: Lane },
-    /// A job of a node ends.
+    /// A node's background job completes.
     JobDone { broker: usize, life: u32, ticket: Ticket, done: Box<JobDone> },
-    /// A node comes back.
+    /// A node restarts.
     Restart { broker: usize, life: u32 },
-    /// A node that is at fault is killed by whoever runs it.
+    /// The supervisor kills a node that reported a fatal error.
     Kill { broker: usize, life: u32 },
-    /// News for a member of a cluster.
+    /// A cluster input reaches a broker.
     News { broker: usize, life: u32, input: Box<ClusterInput> },
-    /// What a member wants committed reaches the store.
+    /// A broker's commit request reaches the simulated shared store.
     Confirm { broker: usize, life: u32, id: ConfirmId, changes: Vec<SharedChange> },
-    /// What a member asks of the bucket reaches it.
+    /// A broker's operation reaches the bucket.
     Bucket { broker: usize, life: u32, ticket: BucketTicket, op: Box<BucketOp>, fate: Fate },
-    /// A member hears who leads what.
+    /// A broker receives the current leader assignments.
     Tell { broker: usize },
-    /// The sender of a request between members waits no longer.
+    /// An inter-broker request times out.
     PeerTimeout { conn: ConnId },
-    /// A pinned fault's time has come.
+    /// A scripted fault is due.
     Pinned { act: Act },
 }
 
-/// When something happens, in which order at that time, and where it is kept: 64, 32 and 32 bits of
-/// one number, because a heap compares and moves its elements all the time.
+/// The time (64 bits), insertion order (32 bits) and slot (32 bits) of an event, packed into one
+/// integer so that the heap can compare and move it cheaply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Planned(u128);
 
@@ -75,7 +75,7 @@ impl Planned {
     }
 }
 
-/// The plan.
+/// A priority queue of scheduled events.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     heap: BinaryHeap<Reverse<Planned>>,
@@ -96,7 +96,7 @@ impl Queue {
         self.heap.push(Reverse(Planned::new(at_us, ordinal, slot)));
     }
 
-    /// All that is planned, in its order, with the places where it is kept.
+    /// Returns the slot, time and contents of all scheduled events, in order.
     pub(super) fn pending(&self) -> impl Iterator<Item = (usize, u64, &Happening)> {
         let mut planned: Vec<Planned> = self.heap.iter().map(|&Reverse(planned)| planned).collect();
         planned.sort_unstable();
@@ -106,17 +106,17 @@ impl Queue {
         })
     }
 
-    /// Takes what is kept in a place out of its turn.
+    /// Removes the event in a slot, regardless of its position in the queue.
     pub(super) fn remove(&mut self, slot: usize) -> Happening {
         self.heap.retain(|Reverse(planned)| planned.slot() != slot);
         self.free.push(slot as u32);
-        self.slots[slot].take().expect("a slot is filled until its happening comes")
+        self.slots[slot].take().expect("a slot is occupied until its event is removed")
     }
 
     pub(super) fn pop(&mut self) -> Option<(u64, Happening)> {
         let Reverse(planned) = self.heap.pop()?;
         self.free.push(planned.slot() as u32);
         let happening = self.slots[planned.slot()].take();
-        Some((planned.at_us(), happening.expect("a slot is filled until its happening comes")))
+        Some((planned.at_us(), happening.expect("a slot is occupied until its event is removed")))
     }
 }

@@ -1,9 +1,11 @@
-//! Shadow recovery: what a node would serve that had nothing but the disk as it is durable now.
+//! Shadow recovery: checks what a node would serve if it recovered from the data that is durable
+//! now.
 //!
-//! At a random moment a copy of the disk loses power and a second node starts from it, beside the
-//! one that lives. What it serves goes into the history, and O12 compares it with what clients
-//! were told before: only what nobody was told of may differ. In a cluster it is a member on an
-//! empty disk that leads all partitions of the clients' topic from what is committed now.
+//! At a random moment the disk is copied, a power loss is applied to the copy, and a second node
+//! starts from it while the real node keeps running. The records that it serves go into the
+//! history, and O12 compares them with earlier responses to clients: only data that no client has
+//! seen or had acknowledged may differ. In a cluster the second node starts with an empty disk and
+//! becomes the leader of all partitions of the clients' topic, using the data committed so far.
 
 use std::collections::VecDeque;
 
@@ -22,9 +24,9 @@ use crate::clients::{TOPIC, code_of, fetch, list_offsets, listed_offset, read_fe
 use crate::disk::SimDisk;
 use crate::history::{Event, Fetch, Part};
 
-/// More than any recovery takes.
+/// An upper bound on the steps of any recovery.
 const MOST_STEPS: u32 = 50_000;
-/// How often a partition that is not served yet is asked again.
+/// The maximum number of fetch attempts for a partition, which may not be served yet.
 const MOST_ASKED: u32 = 200;
 const MAX_BYTES: i32 = 1 << 20;
 
@@ -35,21 +37,21 @@ struct Shadow {
     profile: Profile,
     now_us: u64,
     wall_ms: i64,
-    /// File operations under way, by when they end.
+    /// The file operations in flight, with their completion times.
     under_way: Vec<(u64, Lane)>,
     ready: bool,
     fault: Option<String>,
     answer: Option<Response>,
     asked: u64,
-    /// One of a cluster.
+    /// Whether the node is clustered, with leaders assigned by the world.
     is_member: bool,
-    /// What a member keeps its logs in, and what it is to hear.
+    /// The bucket with the logs of a clustered node, and the node's pending cluster inputs.
     bucket: Bucket,
     news: VecDeque<ClusterInput>,
 }
 
-/// What a node serves of each partition that starts from this disk after a loss of power; with
-/// `durability=os`, which promises less, after the death of its process.
+/// Returns what a node serves from each partition after recovering from a power loss on this disk.
+/// With `durability=os`, which guarantees less, it recovers from a process crash instead.
 pub(super) fn recover(
     config: &BrokerConfig,
     disk: &SimDisk,
@@ -68,7 +70,7 @@ pub(super) fn recover(
     shadow.all(parts)
 }
 
-/// What a member on an empty disk serves that is told this.
+/// Returns what a clustered broker with an empty disk serves after receiving these inputs.
 pub(super) fn lead(
     config: &BrokerConfig,
     told: Vec<ClusterInput>,
@@ -86,7 +88,7 @@ pub(super) fn lead(
     shadow.all(parts)
 }
 
-/// What a new member would serve if all others died now: it has this bucket, and nothing else.
+/// Returns what a new broker would serve from this bucket alone if all other brokers crashed now.
 pub(super) fn take_over(
     config: &BrokerConfig,
     bucket: Bucket,
@@ -100,7 +102,8 @@ pub(super) fn take_over(
     shadow.all(parts)
 }
 
-/// All members die, and a new one has the bucket to itself until it has swept it.
+/// Runs a single new broker on the bucket, as if all others had crashed, until it has collected the
+/// garbage. Then asserts that none is left.
 pub(super) fn tidy_up(config: &BrokerConfig, bucket: Bucket, wall_ms: i64) {
     let lease_ms = config.verdict_lease_ms;
     let config = BrokerConfig {
@@ -108,7 +111,7 @@ pub(super) fn tidy_up(config: &BrokerConfig, bucket: Bucket, wall_ms: i64) {
         entropy: !config.entropy,
         verdict_bucket_poll_ms: 60_000,
         log_cleaner_backoff_ms: lease_ms.cast_signed(),
-        // Nothing becomes garbage meanwhile.
+        // Disable compaction and retention, which would produce more garbage.
         log_cleaner_enable: false,
         log_initial_task_delay_ms: 3_600_000,
         ..config.clone()
@@ -117,7 +120,7 @@ pub(super) fn tidy_up(config: &BrokerConfig, bucket: Bucket, wall_ms: i64) {
     shadow.bucket = bucket;
     shadow.start();
     shadow.rest(8_000 * lease_ms);
-    // A transaction that times out may still lead to a piece, and that to a merge.
+    // A transaction that times out can still cause a new remote segment, and then a merge.
     for _ in 0..MOST_ASKED {
         let pieces = |shadow: &Shadow| shadow.bucket.memory.in_folder("segments").count();
         let before = pieces(&shadow);
@@ -127,7 +130,7 @@ pub(super) fn tidy_up(config: &BrokerConfig, bucket: Bucket, wall_ms: i64) {
         }
     }
     shadow.handle(Input::Stop);
-    // A turn may still wait for its object.
+    // A turn may still be waiting for its PUT.
     shadow.rest(1_000 * lease_ms);
     ledger::is_tidy(&shadow.bucket.memory);
 }
@@ -160,7 +163,7 @@ impl Shadow {
     /// Reads every partition to its end.
     fn all(mut self, parts: Part) -> Vec<Event> {
         if !self.ready {
-            let reason = self.fault.unwrap_or_else(|| "it does not become ready".to_owned());
+            let reason = self.fault.unwrap_or_else(|| "the node did not become ready".to_owned());
             return vec![Event::Unrecovered { reason }];
         }
         (0..parts).map(|part| self.read(part)).collect()
@@ -174,13 +177,14 @@ impl Shadow {
             let Some(response) = self.ask(12, request) else { break };
             match code_of(&response) {
                 0 => {}
-                // Records below were deleted.
+                // OFFSET_OUT_OF_RANGE: the earlier records were deleted.
                 1 => {
                     let Some(found) = self.ask(7, list_offsets(TOPIC, part, -2)) else { break };
                     from = listed_offset(&found).unwrap_or(from);
                     continue;
                 }
-                // A member that is told of a topic has it a while later.
+                // UNKNOWN_TOPIC_OR_PARTITION. A clustered broker creates the topic asynchronously,
+                // so it is retried.
                 3 if !self.is_member => {
                     return Event::Recovered { part, log_start: 0, batches };
                 }
@@ -201,7 +205,7 @@ impl Shadow {
                 return Event::Recovered { part, log_start, batches };
             }
         }
-        Event::Unrecovered { reason: format!("partition {part} is not served from {from} on") }
+        Event::Unrecovered { reason: format!("partition {part} is not served from offset {from}") }
     }
 
     fn ask(&mut self, version: i16, request: Request) -> Option<Response> {
@@ -212,7 +216,7 @@ impl Shadow {
         self.answer.take()
     }
 
-    /// Lets so many microseconds pass.
+    /// Advances the time by `us` microseconds.
     fn rest(&mut self, us: u64) {
         let until_us = self.now_us + us;
         self.settle(|shadow| shadow.now_us >= until_us);
@@ -224,7 +228,7 @@ impl Shadow {
         Now { at: Timestamp(self.now_us), wall_ms: self.wall_ms.saturating_add(past_ms) }
     }
 
-    /// Goes on until something is the case, or nothing is left to happen.
+    /// Runs the node until the condition holds or no event is left.
     fn settle(&mut self, is_so: impl Fn(&Self) -> bool) {
         for _ in 0..MOST_STEPS {
             if is_so(self) || self.fault.is_some() {
@@ -284,12 +288,12 @@ impl Shadow {
                     let result = Ok(self.bucket.perform(op));
                     self.news.push_back(ClusterInput::Bucket { ticket, result });
                 }
-                // All others are dead.
+                // All other brokers are down.
                 Output::Cluster(ClusterOutput::Request { id, .. }) => {
                     let result = Err(PeerError::Disconnected);
                     self.news.push_back(ClusterInput::Answer { id, result });
                 }
-                // A cleaning that the second node begins is not waited for.
+                // Compaction jobs that the shadow node starts are never run.
                 Output::Job { .. }
                 | Output::Cluster(_)
                 | Output::Silent { .. }

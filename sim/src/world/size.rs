@@ -1,39 +1,39 @@
-//! How large a world is: drawn first, from a lane of its own.
+//! The size of a world, which is chosen first, from its own choice stream.
 //!
-//! Most worlds are small, for the more worlds there are, the more of them are unlike each other;
-//! few are large, for some bugs need a long life. In a smaller world everything that goes on
-//! beside the work is rarer, and faults strike more often: there is less time for them.
+//! Most worlds are small, because more runs cover more distinct cases. A few are large, because
+//! some bugs need a long run. Smaller worlds have less background activity, and higher fault rates
+//! to make up for the shorter run.
 
 use crate::choices::{Choices, Label, Source};
 
-/// How large a world is.
+/// The size of a world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// Some 150 client operations.
+    /// About 150 client operations.
     Small,
-    /// Some 600.
+    /// About 600 client operations.
     Medium,
-    /// Some 2,400.
+    /// About 2,400 client operations.
     Large,
 }
 
-/// What of a world is said and not drawn.
+/// World parameters that are set explicitly instead of being chosen at random.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Given {
-    /// The size; `None` draws it.
+    /// The size, or `None` to choose at random.
     pub size: Option<Size>,
-    /// Whether a sole broker has `durability=os`; `None` draws it.
+    /// Whether a standalone broker uses `durability=os`, or `None` to choose at random.
     pub os: Option<bool>,
-    /// Whether several brokers keep their logs in a bucket; `None` draws it.
+    /// Whether the brokers store their logs in a bucket, or `None` to choose at random.
     pub bucket: Option<bool>,
 }
 
-/// A seed, with what of its world is not drawn.
+/// A seed with the world parameters that are set explicitly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seed {
-    /// The number.
+    /// The seed value.
     pub number: u64,
-    /// What is said of its world.
+    /// The explicitly set parameters.
     pub given: Given,
 }
 
@@ -44,7 +44,7 @@ impl From<u64> for Seed {
 }
 
 impl core::fmt::Display for Seed {
-    /// As the command line takes it.
+    /// Formats the seed as command-line arguments.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "--seed {}", self.number)?;
         if let Some(size) = self.given.size {
@@ -57,37 +57,37 @@ impl core::fmt::Display for Seed {
     }
 }
 
-/// At least so many, and fewer than so many more.
+/// A half-open range, as its minimum and its length.
 type Range = (u32, u32);
 
-/// What a size means.
+/// The parameter ranges for a world size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scale {
-    /// Common partitions.
+    /// Partitions shared by all clients.
     pub(super) parts: Range,
-    /// Groups whose offsets are committed.
+    /// Groups that commit offsets.
     pub(super) groups: Range,
-    /// Timeouts of transactions, in ms.
+    /// The transaction timeout, in ms.
     pub(super) timeout_ms: Range,
     /// Producers.
     pub(super) producers: Range,
-    /// Transactions of a producer.
+    /// Transactions per producer.
     pub(super) transactions: Range,
-    /// After one transaction in how many a late marker is sent.
+    /// A late marker is sent after one in this many transactions.
     pub(super) late_markers: u32,
-    /// Which one in how many producers has the transactional id of the one before.
+    /// One in this many producers shares the transactional id of the previous one.
     pub(super) shared_ids: u32,
-    /// Sizes of the journal, in bytes.
+    /// Journal sizes, in bytes.
     pub(super) journal_bytes: [u32; 4],
-    /// Batches of a producer without transactions.
+    /// Batches per non-transactional producer.
     pub(super) sends: Range,
-    /// Batches of a long transaction.
+    /// Batches per long transaction.
     pub(super) long: Range,
-    /// How long a reader rests at most, in ms.
+    /// A consumer's maximum idle time between fetches, in ms.
     pub(super) pace_ms: Range,
-    /// How long there is work and are faults at most, in ms.
+    /// The maximum duration of the work phase, in ms.
     pub(super) work_ms: Range,
-    /// How many times longer than in a large world clients rest that nobody waits for.
+    /// The multiplier for the idle time of background clients; 1 in a large world.
     pub(super) leisure: u64,
 }
 
@@ -95,7 +95,7 @@ impl Size {
     /// All sizes.
     pub const ALL: [Self; 3] = [Self::Small, Self::Medium, Self::Large];
 
-    /// The name, as files and the command line have it.
+    /// Returns the name used in files and on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -105,13 +105,13 @@ impl Size {
         }
     }
 
-    /// The size of that name.
+    /// Parses a size name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|size| size.name() == name)
     }
 
-    /// Draws a size, unless it is given. A recording keeps either.
+    /// Chooses a size, unless one is given. The choice log records it in both cases.
     pub(super) fn draw(choices: &mut Source, given: Option<Self>) -> Self {
         let picked = match given {
             None => choices.below(Label::WorldSize, 32),
@@ -176,7 +176,8 @@ impl Size {
         }
     }
 
-    /// How many times more often faults strike while there is work, for there is less of it.
+    /// Chooses the multiplier for fault rates, which compensates for the shorter work phase of
+    /// small worlds.
     pub(super) fn draw_intensity(self, choices: &mut Source) -> u32 {
         let most = match self {
             Self::Small => 4,
@@ -187,7 +188,7 @@ impl Size {
     }
 }
 
-/// Draws of a range.
+/// Draws a number from a range.
 pub(super) fn within(choices: &mut impl Choices, label: Label, (least, span): Range) -> u32 {
     least + choices.below(label, span)
 }
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_that_is_given_draws_the_world_that_it_would_draw() {
+    fn explicit_size_yields_same_plan_as_drawn_size() {
         for seed in 0..50 {
             let plan = |size| {
                 let given = Given { size, ..Given::default() };
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_keeps_a_size_that_was_given() {
+    fn choice_log_preserves_explicit_size() {
         for size in Size::ALL {
             let mut source = Source::seeded(1);
             source.record();
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_is_known_by_its_name() {
+    fn size_round_trips_through_its_name() {
         for size in Size::ALL {
             assert_eq!(Size::from_name(size.name()), Some(size));
         }

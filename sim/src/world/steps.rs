@@ -1,9 +1,9 @@
-//! A world taken one happening at a time, in whatever order somebody chooses.
+//! Steps a world one event at a time, in an order that the caller chooses.
 //!
-//! The network and the disk take as long as they are made to: whatever is under way may come next, as
-//! long as what is sent over one connection, or done in one lane of the disk, comes in its order. Time
-//! passes only when nothing is under way, to the next thing that waits for it. So whoever goes through
-//! many orders does not meet the same state at a thousand different times.
+//! Network and disk latencies are arbitrary: any event in flight may come next, provided that each
+//! connection and each disk I/O queue stays in order. Time advances only when nothing is in flight,
+//! and then jumps to the next timer. An exhaustive search therefore does not visit the same state
+//! at many different times.
 
 use core::fmt::{self, Write as _};
 
@@ -14,7 +14,7 @@ use super::{Phase, World};
 use crate::choices::{Choice, Label, Recording, Source};
 use crate::trace::{hash_bytes, mix};
 
-/// What is under way in a channel comes in its order.
+/// A FIFO channel: the events in one channel are delivered in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Channel {
     ToBroker(u64),
@@ -23,17 +23,17 @@ pub(super) enum Channel {
     Job(usize, u64),
     Client(u16),
     Timer(usize),
-    /// Comes when its time has come.
+    /// An event that is delivered only at its scheduled time.
     Later,
 }
 
-/// Something that may happen next.
+/// An event that can be delivered next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Next {
     slot: usize,
     at_us: u64,
     channel: Channel,
-    /// Whether a broker gets something to do, in which it may die.
+    /// Whether the event is an input to a running broker, which can crash while handling it.
     pub(crate) is_brokers: bool,
 }
 
@@ -51,17 +51,17 @@ fn channel(happening: &Happening, is_due: bool) -> Channel {
     }
 }
 
-/// How a broker dies in what it is given next.
+/// The point at which a broker crashes while handling its next input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Death {
-    /// After so many of its outputs.
+    /// The number of outputs before the crash.
     pub(crate) outputs: u32,
-    /// What was not synced goes with it; else only the process dies.
+    /// Whether this is a power loss, which discards unsynced data, or only a process crash.
     pub(crate) is_power: bool,
 }
 
 impl Death {
-    /// The choices that make it so.
+    /// Returns the choices that cause this crash.
     fn choices(self) -> Source {
         let mut recording = Recording::default();
         let mut pick = |label, n, picked| recording.push((label, 0), Choice { n, picked });
@@ -73,18 +73,18 @@ impl Death {
 }
 
 impl World {
-    /// Goes on, in the usual order, until the clients work.
+    /// Runs in the default order until the work phase starts.
     pub(crate) fn begin(&mut self) {
         self.start();
         while self.phase == Phase::Create && self.step() {}
     }
 
-    /// Whether the clients still work: after that the order is the usual one.
+    /// Returns whether the run is in the work phase. Later phases use the default order.
     pub(crate) fn is_working(&self) -> bool {
         self.phase == Phase::Work
     }
 
-    /// Goes on in the usual order, to the end.
+    /// Runs to the end in the default order.
     pub(crate) fn finish(&mut self) {
         while self.is_working()
             && let Some(&next) = self.nexts().first()
@@ -95,7 +95,8 @@ impl World {
         self.look_at_bystanders();
     }
 
-    /// What may happen next; what would in the usual order is first. Empty when nothing will.
+    /// Returns the events that can be delivered next, with the default one first. Empty if no event
+    /// is left.
     pub(crate) fn nexts(&self) -> Vec<Next> {
         let now_us = self.env.now_us;
         let mut taken = Vec::new();
@@ -121,8 +122,8 @@ impl World {
         nexts
     }
 
-    /// What might come next is held up until nothing else is under way, and with it all that comes
-    /// the same way. `false` if that is no other order.
+    /// Delays an event, and the rest of its channel, until nothing else is in flight. Returns
+    /// `false` if that does not change the order.
     pub(crate) fn hold_up(&mut self, next: Next) -> bool {
         let is_other = next.channel != Channel::Later && !self.late.contains(&next.channel);
         if is_other {
@@ -143,14 +144,14 @@ impl World {
         }
     }
 
-    /// Lets it happen, and a broker die of it.
+    /// Delivers an event, and optionally crashes the broker that handles it.
     pub(crate) fn take(&mut self, next: Next, death: Option<Death>) {
-        // Nothing else was under way.
+        // Nothing else was in flight.
         if self.late.contains(&next.channel) {
             self.late.clear();
         }
         let happening = self.env.queue.remove(next.slot);
-        // What is under way takes no time.
+        // Events in flight take no time.
         if next.channel == Channel::Later {
             self.env.now_us = self.env.now_us.max(next.at_us);
         }
@@ -163,9 +164,9 @@ impl World {
         self.brokers.iter_mut().for_each(|broker| broker.disk.take_no_time());
     }
 
-    /// A number for all that decides what can come: the brokers with their disks, the clients, what is
-    /// under way, and what each client has seen. In which order different clients saw what they saw is
-    /// left out.
+    /// Returns a hash of all state that determines the rest of the run: the brokers and their
+    /// disks, the clients, the events in flight, and each client's history. The order of events
+    /// across different clients is excluded.
     pub(crate) fn state(&self) -> u64 {
         let mut hash = Hash(self.env.now_us);
         for broker in &self.brokers {
@@ -180,7 +181,7 @@ impl World {
             let at_us = if channel == Channel::Later { at_us } else { 0 };
             pending.push((channel, at_us, format!("{happening:?}")));
         }
-        // Each channel in its order, and nothing between them.
+        // Keep the order within each channel and ignore the order across channels.
         pending.sort_by_key(|(channel, at_us, _)| (*channel, *at_us));
         hash.take(format_args!("{pending:?}"));
         for client in 0..self.clients.len() {
@@ -192,12 +193,12 @@ impl World {
     }
 }
 
-/// Hashes text as it is made.
+/// Hashes formatted text without allocating it.
 struct Hash(u64);
 
 impl Hash {
     fn take(&mut self, text: fmt::Arguments<'_>) {
-        // It takes everything.
+        // `write_str` never fails.
         self.write_fmt(text).unwrap_or(());
     }
 }

@@ -1,8 +1,9 @@
-//! When a node made its turns: what a loss of power leaves of them with `durability=os` is a prefix,
-//! and the first one that is lost says since when nothing counts that clients saw.
+//! Tracks when a node created its turns, to determine what a power loss discards.
 //!
-//! The node says how far it made and persisted them, which is no more than where to cut the history:
-//! what is left of it is judged like any other.
+//! With `durability=os` a prefix of the turns survives a power loss. The time of the first lost
+//! turn is the point from which client observations are void. The node's own counters of created
+//! and persisted turns only determine where the history is cut. The oracles check the rest of the
+//! history as usual.
 
 use verdict_core::marks::Mark;
 use verdict_core::node::Node;
@@ -11,56 +12,59 @@ use verdict_core::store::TurnId;
 use crate::history::Event;
 use crate::marks;
 
-/// The turns of a node whose power is lost now and then.
+/// The turns of a node that can lose power.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Turns {
-    /// The lives in which turns up to a number were made, and when; none that is durable.
+    /// The incarnation, last turn id and creation time of each group of turns that is not yet
+    /// durable.
     made: Vec<(u32, u64, u64)>,
-    /// The life whose start has said what it found.
+    /// The latest incarnation whose recovery result has been processed.
     known_life: u32,
-    /// The last turn there was when it was looked last; a start goes on above all that it read.
+    /// The last turn id at the previous check. After a restart, ids continue above all those that
+    /// recovery read.
     last: u64,
-    /// Up to here a loss of power can take nothing.
+    /// The last turn that a power loss cannot discard.
     durable: u64,
-    /// Persisted before the next checkpoint begins.
+    /// The last turn known to be persisted before the next checkpoint begins.
     before_checkpoint: u64,
     checkpoints: u64,
-    /// One has become durable since somebody asked.
+    /// Whether a checkpoint has become durable since the last call to `take_checkpointed`.
     checkpointed: bool,
-    /// When power was lost, until a start says what is left.
+    /// The time of the last power loss, until recovery reports which turns survived.
     lost_us: Option<u64>,
 }
 
 impl Turns {
-    /// Power is lost now.
+    /// Records a power loss.
     pub(super) const fn lose_power(&mut self, now_us: u64) {
         self.lost_us = Some(now_us);
     }
 
-    /// Everything that was written is durable now.
+    /// Records that everything written so far is durable.
     pub(super) fn write_back(&mut self, node: &Node) {
-        // One that recovers does not know yet what is there.
+        // A node that is still recovering does not know its persisted turns yet.
         self.durable = self.durable.max(node.view().turns().1.0);
     }
 
-    /// Whether a checkpoint has become durable since this was asked last.
+    /// Returns whether a checkpoint has become durable since the last call.
     pub(super) const fn take_checkpointed(&mut self) -> bool {
         core::mem::replace(&mut self.checkpointed, false)
     }
 
-    /// Another node, that recovers beside, has hit marks.
+    /// Ignores the checkpoint marks that a shadow node has hit.
     pub(super) fn look_away(&mut self) {
         self.checkpoints = marks::count(Mark::CheckpointDone);
     }
 
-    /// Looks at a node after an input. What a loss of power took, once its start knows.
+    /// Updates the state after the node handled an input. Returns a `PowerLost` event once recovery
+    /// has determined what a power loss discarded.
     pub(super) fn look(&mut self, life: u32, now_us: u64, node: &Node) -> Option<Event> {
         let (TurnId(made), TurnId(persisted)) = node.view().turns();
         if made == 0 {
             return None;
         }
-        // Before a start has found the last turn that counts there are none, and none is persisted
-        // before its checkpoint.
+        // The node reports no turns until recovery has found the last valid one, and persists no
+        // new turn before its first checkpoint.
         let found = core::mem::replace(&mut self.known_life, life) != life;
         let lost = if found { self.found(life, persisted) } else { None };
         if found {
@@ -69,7 +73,7 @@ impl Turns {
         let checkpoints = marks::count(Mark::CheckpointDone);
         if core::mem::replace(&mut self.checkpoints, checkpoints) != checkpoints {
             self.checkpointed = true;
-            // It began when the one before it had ended, at the earliest.
+            // This checkpoint began no earlier than the end of the previous one.
             self.durable = self.durable.max(self.before_checkpoint);
             self.before_checkpoint = persisted;
             let durable = self.durable;
@@ -81,7 +85,7 @@ impl Turns {
         lost
     }
 
-    /// A start found the turns up to this one.
+    /// Records that recovery found all turns up to `through`.
     fn found(&mut self, life: u32, through: u64) -> Option<Event> {
         let first = self.made.iter().find(|&&(of, turn, _)| of < life && turn > through);
         let since_us = first.map(|&(_, _, at_us)| at_us);
@@ -89,7 +93,7 @@ impl Turns {
         self.before_checkpoint = through;
         let lost_us = self.lost_us.take()?;
         let keeps_durable = through >= self.durable;
-        // What is there after a loss of power is on the platter.
+        // Anything that survived a power loss is durable.
         self.durable = through;
         Some(Event::PowerLost { since_us: since_us.unwrap_or(lost_us), lost_us, keeps_durable })
     }

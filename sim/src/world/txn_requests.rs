@@ -1,8 +1,8 @@
-//! What clients ask of transaction coordinators, and are answered, written into the history.
+//! Records transactional requests and their responses in the history.
 //!
-//! Not in a world that forgets transactional ids, where an observer cannot know what the coordinator
-//! knows. In one of several brokers a coordinator that is none any more may answer what was: such
-//! answers are marked.
+//! Nothing is recorded in worlds where transactional ids expire, because an observer cannot know
+//! the coordinator's state there. In a cluster a former coordinator may respond from stale state,
+//! and such responses are flagged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,23 +16,24 @@ use crate::clients::{TOPIC, code_of};
 use crate::disk::AgedEpochs;
 use crate::history::{ClientId, Event, Part, TxnAsk};
 
-/// The transactional ids, and the requests about them that are out.
+/// The known transactional ids and the outstanding requests for them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TxnRequests {
     ids: BTreeMap<String, u32>,
-    /// Noted and not answered yet.
+    /// Requests that are recorded and have no response yet.
     out: BTreeSet<(ConnId, u32)>,
-    /// Handed to the node that lives, and not answered with success; in a cluster with the
-    /// partition whose leader coordinates the id, and without what another member is asked for.
+    /// Requests that the running node has received and that have no successful response. In a
+    /// cluster, the value is the coordinator's partition, and requests that go through another
+    /// broker are excluded.
     begun: BTreeMap<(ConnId, u32), Option<PartitionId>>,
 }
 
-/// Numbers of attempts: those of a connection are told apart by their correlation id.
+/// Returns a unique number for an attempt, from its connection and correlation id.
 const fn number(conn: ConnId, corr: u32) -> u64 {
     (conn.0 << 32) | corr as u64
 }
 
-/// The transactional id of a request, its producer id and epoch, and what it asks.
+/// Returns the transactional id, producer id, producer epoch and operation of a request.
 fn about(request: &Request, version: i16) -> Option<(&str, i64, i16, TxnAsk)> {
     Some(match request {
         Request::InitProducerId(init) => {
@@ -79,13 +80,14 @@ fn group_number(name: &str) -> Option<u16> {
 }
 
 impl Env {
-    /// The same, where these are the transactional ids, with their numbers.
+    /// Sets the transactional ids and their numbers.
     pub(super) fn with_ids(mut self, ids: impl Iterator<Item = (String, u32)>) -> Self {
         self.txn_requests.ids = ids.collect();
         self
     }
 
-    /// Writes down that an attempt was sent, or is under way `beside` those the client knows.
+    /// Records that an attempt was sent. `beside` marks a duplicate that the client does not know
+    /// about.
     pub(super) fn note_request(
         &mut self,
         (client, conn, corr): (ClientId, ConnId, u32),
@@ -105,7 +107,7 @@ impl Env {
         self.history.push(self.now_us, client, event);
     }
 
-    /// An attempt never arrived.
+    /// Records that an attempt was lost before it reached the node.
     pub(super) fn note_lost(&mut self, conn: ConnId, corr: u32) {
         self.trace.tell(|teller| teller.loses((conn, corr, false)));
         if self.txn_requests.out.remove(&(conn, corr)) {
@@ -114,7 +116,7 @@ impl Env {
         }
     }
 
-    /// The node begins with an attempt.
+    /// Records that the node started to handle an attempt.
     pub(super) fn note_begun(&mut self, broker: usize, at: (ConnId, u32), request: &Request) {
         let coordinated = self.begins_with(broker, at, request);
         let counts = coordinated.is_some() || !self.is_cluster();
@@ -123,16 +125,16 @@ impl Env {
         }
     }
 
-    /// The node died: what it had begun with was done by now, or never will be. In a cluster what
-    /// it wants committed may be under way still.
+    /// Records a node crash: each attempt that it had started has either taken effect or never
+    /// will. This does not hold in a cluster, where its commits may still be in flight.
     pub(super) fn note_death(&mut self) {
         if !self.is_cluster() {
             self.settle(|_| true);
         }
     }
 
-    /// Another coordinator begins: what the one before had begun with was done by now, or never
-    /// will be. Its wall clock may be another one.
+    /// Records a coordinator change: each attempt that the previous coordinator had started has
+    /// either taken effect or never will. The new coordinator's wall clock may differ.
     pub(super) fn note_moved(&mut self, id: PartitionId) {
         self.settle(|coordinated| coordinated == Some(id));
         if self.clocks_differ && self.coordinates_ids(id) {
@@ -150,7 +152,7 @@ impl Env {
         }
     }
 
-    /// Writes down which epochs were moved.
+    /// Records the producer epochs that were advanced.
     pub(super) fn note_aged(&mut self, aged: AgedEpochs) {
         self.has_aged_epochs = true;
         for (id, moved) in aged {
@@ -160,12 +162,12 @@ impl Env {
         }
     }
 
-    /// Writes down that the level of transaction.version may be this one from now on.
+    /// Records that `transaction.version` may have this level from now on.
     pub fn note_level(&mut self, level: i16) {
         self.history.push(self.now_us, 0, Event::Level { level });
     }
 
-    /// Writes down an answer to such an attempt.
+    /// Records the response to an attempt.
     pub(super) fn note_answer(
         &mut self,
         client: ClientId,

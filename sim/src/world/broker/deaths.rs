@@ -1,4 +1,4 @@
-//! When a node dies, and what of its disk goes with it.
+//! Decides when a node crashes and which data on its disk is lost.
 
 use verdict_core::config::Durability;
 use verdict_core::marks::Mark;
@@ -10,17 +10,17 @@ use crate::disk::SimDisk;
 use crate::marks;
 use crate::world::env::Env;
 
-/// When something is half done.
+/// A point at which an operation is only partly durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Moment {
-    /// The node serves again.
+    /// The node has become ready.
     Started,
-    /// The folder of a log is created, or the files of a cleaning get their names.
+    /// A log directory is created, or compaction renames its output files.
     Named,
 }
 
 impl Broker {
-    /// Whether this life is a short one, if there are such.
+    /// May schedule another crash shortly after a restart.
     pub(super) fn plan_death(&mut self, env: &mut Env) {
         self.inputs_to_live = None;
         let again = env.profile.rate(Fault::CrashAgain);
@@ -29,8 +29,9 @@ impl Broker {
         }
     }
 
-    /// An id's epochs end, which happens once: often the node dies while the transaction of the last
-    /// one ends, where epochs were aged and nodes die.
+    /// Usually schedules a crash while the transaction with a producer's last epoch ends, since
+    /// epoch exhaustion happens only once per id. Applies only if epochs were advanced and crashes
+    /// are enabled.
     pub(super) fn may_die_soon(&mut self, env: &mut Env) {
         let dies = env.has_aged_epochs && env.profile.rate(Fault::Crash) > 0;
         if dies && self.inputs_to_live.is_none() && env.choices.below(Label::CrashInputs, 4) > 0 {
@@ -38,14 +39,15 @@ impl Broker {
         }
     }
 
-    /// Cleaning left of a producer's last marker an empty batch, which is seldom: often the node dies
-    /// soon and comes back without snapshots, and has to read it, as long as there are faults.
+    /// Often schedules a crash after compaction has reduced a producer's last marker to an empty
+    /// batch, which is rare. The node restarts without snapshots and must read that batch. Applies
+    /// only while faults are enabled.
     pub(super) fn may_die_cleaned(&mut self, env: &mut Env) {
         let emptied = marks::count(Mark::CleanedMarkerStays);
         let more = core::mem::replace(&mut self.emptied, emptied) < emptied;
         let dies = !self.is_member() && env.profile.on().next().is_some();
         if more {
-            self.say(env, || "has emptied a marker by cleaning".to_owned());
+            self.say(env, || "compaction reduced a marker to an empty batch".to_owned());
         }
         if more && dies && self.inputs_to_live.is_none() {
             self.dies_cleaned = env.choices.below(Label::CrashInputs, 2) == 1;
@@ -55,8 +57,8 @@ impl Broker {
         }
     }
 
-    /// A checkpoint is durable, and the turns behind it are not: now and then that is when power is lost,
-    /// as long as there are faults.
+    /// Occasionally schedules a power loss right after a checkpoint, while the turns after it are
+    /// not durable. Applies only while faults are enabled.
     fn may_lose_power_soon(&mut self, env: &mut Env) {
         let dies = env.profile.rate(Fault::Crash) > 0 && self.inputs_to_live.is_none();
         if dies && env.choices.below(Label::PowerSoon, 8) == 7 {
@@ -65,10 +67,11 @@ impl Broker {
         }
     }
 
-    /// Where power may be lost, what one death leaves half done matters for the next one: what a start
-    /// finds and has not made durable, and what it gives a name or a number that was lost. So often a
-    /// node dies soon after it came back, after a log was created, or after a cleaning has renamed its
-    /// files, as long as there are faults.
+    /// Often schedules a crash shortly after a restart, after a log is created, or after compaction
+    /// renames its files. Applies only in worlds with power loss, while faults are enabled.
+    ///
+    /// In those worlds the partial state left by one crash affects the next: recovery may read data
+    /// without making it durable, or reuse a name or number that was lost.
     pub(super) fn may_die_between(&mut self, env: &mut Env, moment: Moment) {
         let dies = env.loses_power && env.profile.rate(Fault::Crash) > 0;
         if !dies || self.inputs_to_live.is_some() {
@@ -82,12 +85,15 @@ impl Broker {
         self.loses_power_next = env.choices.below(Label::DeathSoon, 2) == 1;
     }
 
-    /// What a death takes. With `fsync` most are a loss of power, which takes more. That of the process
-    /// alone leaves what is not durable and looks as if it were. Where lives with `os` were before one
-    /// with `fsync`, what is lost is told as for them, and this life may lose nothing.
+    /// Applies the data loss of a crash to the disk.
+    ///
+    /// With `fsync`, most crashes are power losses, which discard more. A process crash keeps
+    /// unsynced data, which then appears durable. If `os` and `fsync` incarnations alternate,
+    /// losses are reported as for `os`, and nothing that an `fsync` incarnation persisted may be
+    /// lost.
     pub(super) fn lose(&mut self, env: &mut Env) {
         if !self.harms.is_empty() {
-            // What a scenario says of the disk is all that this death takes.
+            // Only the scripted damage applies to this crash.
             return self.disk.kill(&mut env.choices);
         }
         if self.config.verdict_durability == Durability::Fsync {
@@ -102,13 +108,13 @@ impl Broker {
         if !(env.loses_power && (loses || self.disk.has_failed_sync())) {
             return self.disk.kill(&mut env.choices);
         }
-        self.head(env, Kind::Fault, || "loses power, and so does everybody".to_owned());
+        self.head(env, Kind::Fault, || "loses power, along with all clients".to_owned());
         self.disk.crash(&mut env.choices);
         self.turns.lose_power(env.now_us);
         env.lose_power();
     }
 
-    /// Notes when turns were made, where that says what a loss of power took.
+    /// Records when turns were created, in worlds where that determines what a power loss discards.
     pub(super) fn look_at_turns(&mut self, env: &mut Env) {
         let Some(node) = self.node.as_ref().filter(|_| env.loses_power) else { return };
         if let Some(event) = self.turns.look(self.life, env.now_us, node) {
@@ -123,7 +129,8 @@ impl Broker {
         }
     }
 
-    /// The system writes back all there is, also when the node is down: it outlives the process.
+    /// Writes back the page cache. This also works while the node is down, because the cache
+    /// outlives the process.
     pub(in crate::world) fn write_back(&mut self) {
         self.disk.write_back();
         if let Some(node) = &self.node {

@@ -1,4 +1,4 @@
-//! What a broker hears from a cluster, and asks of it.
+//! Routes a clustered broker's cluster inputs and outputs.
 
 use verdict_core::cluster::{ClusterInput, ClusterOutput};
 use verdict_core::io::Input;
@@ -12,7 +12,7 @@ use crate::world::queue::Happening;
 use crate::world::shadow;
 
 impl Broker {
-    /// News for a member.
+    /// Delivers a cluster input to the node.
     pub(in crate::world) fn news(&mut self, env: &mut Env, input: ClusterInput) {
         if self.node.is_some() {
             env.trace.event(env.now_us, What::Input, [2, self.index as u64, 0, 0]);
@@ -23,26 +23,28 @@ impl Broker {
         }
     }
 
-    /// Looks whether its bucket can be rid of all that nobody needs, if it has one.
+    /// Checks that garbage collection removes all unreferenced objects from the bucket, if there is
+    /// one.
     pub(in crate::world) fn look_at_bucket(&self, env: &Env) {
         if let Some(bucket) = env.bucket() {
             shadow::tidy_up(&self.config, bucket.clone(), self.wall_ms(env));
         }
     }
 
-    /// The member hears who leads what, and gets the logs that it is to lead.
+    /// Sends the broker the current leader assignments and the logs of the partitions that it now
+    /// leads.
     pub(in crate::world) fn tell(&mut self, env: &mut Env) {
         if !self.ready || env.cluster.is_none() || env.has_bucket() {
             return;
         }
-        // Whoever tells it may not know that it was told.
+        // An update can be delivered twice, because its sender may not know that it arrived.
         let again = env.choices.below(Label::News, 30) == 29;
         let Some(cluster) = &mut env.cluster else { return };
         let life = self.life;
         for input in cluster.news_for(self.index, env.now_us, again) {
             let leads = matches!(input, ClusterInput::Lead(_));
             if leads && env.choices.chance(Label::NewsLate, env.profile.rate(Fault::NewsLate)) {
-                // It may hear before that it leads no longer.
+                // The broker may learn that it has lost the leadership before this input arrives.
                 let at = env.now_us + env.choices.between(Label::News, 10_000, 1_000_000);
                 let (broker, input) = (self.index, Box::new(input));
                 env.queue.push(at, Happening::News { broker, life, input });
@@ -62,11 +64,11 @@ impl Broker {
                 env.send_to_peer(me, id, to, version, request);
             }
             ClusterOutput::Resigned { partition, epoch } => {
-                self.say(env, || format!("gives up {partition:?} of epoch {epoch}"));
+                self.say(env, || format!("resigns as leader of {partition:?} at epoch {epoch}"));
                 env.resigned(self.index, partition, epoch);
             }
             ClusterOutput::Bucket { ticket, op } => {
-                self.say(env, || format!("> {} {} in the bucket", op.name(), op.key()));
+                self.say(env, || format!("> bucket {} {}", op.name(), op.key()));
                 env.ask_bucket(me, ticket, op);
             }
             ClusterOutput::WantProducerIds => env.give_producer_ids(self.index, self.life),

@@ -1,4 +1,4 @@
-//! What happens to the disk of a node that is down.
+//! Damages or edits the disk of a node while it is down.
 
 use verdict_core::marks::Mark;
 use verdict_page::Kind;
@@ -11,7 +11,7 @@ use crate::world::env::Env;
 use crate::world::pins::Harm;
 
 impl Broker {
-    /// What becomes of a disk whose node is down.
+    /// Applies scripted and random changes to the disk after the node has stopped.
     pub(super) fn tamper(&mut self, env: &mut Env) {
         for harm in core::mem::take(&mut self.harms) {
             self.harm(env, harm);
@@ -23,17 +23,17 @@ impl Broker {
         if env.choices.chance(Label::DerivedDamaged, env.profile.rate(Fault::DerivedDamaged))
             && let Some(path) = self.disk.damage_derived(deleted, &mut env.choices)
         {
-            self.mark(env, Kind::Fault, || format!("finds {path} damaged"));
+            self.mark(env, Kind::Fault, || format!("disk fault: {path} is damaged"));
         }
         if env.choices.chance(Label::NewerRecord, env.profile.rate(Fault::NewerRecord)) {
             self.disk.put_records_of_other_versions();
         }
-        // Those of a cluster age where they are kept.
+        // In a cluster, epochs are advanced in the shared store instead.
         if matches!(core::mem::take(&mut self.stopping), Stopping::Done)
             && !self.is_member()
             && core::mem::take(&mut env.epochs_to_age)
         {
-            self.say(env, || "finds its producer epochs near their end".to_owned());
+            self.say(env, || "producer epochs on disk are advanced to near exhaustion".to_owned());
             let aged = self.disk.age_epochs(&mut env.choices);
             env.note_aged(aged);
         }
@@ -41,8 +41,8 @@ impl Broker {
         let rate = if self.disk.has_hole() { rate.max(env.holes_rot) } else { rate };
         if env.choices.chance(Label::CheckpointLost, rate) {
             let both = self.disk.lose_checkpoints(&mut env.choices);
-            let what = if both { "its checkpoints" } else { "one of its checkpoints" };
-            self.mark(env, Kind::Fault, || format!("finds {what} gone"));
+            let what = if both { "both checkpoint files are" } else { "one checkpoint file is" };
+            self.mark(env, Kind::Fault, || format!("disk fault: {what} lost"));
             if both {
                 env.history.push(env.now_us, 0, Event::Damaged { records: false });
             }
@@ -50,8 +50,8 @@ impl Broker {
         if env.choices.chance(Label::Rot, env.profile.rate(Fault::Rot))
             && let Some(path) = self.disk.rot(&mut env.choices)
         {
-            self.mark(env, Kind::Fault, || format!("finds a bit turned in {path}"));
-            // What a member's disk holds is not the only copy.
+            self.mark(env, Kind::Fault, || format!("disk fault: bit flipped in {path}"));
+            // A clustered broker's disk is not the only copy of the data.
             if self.is_member() {
                 self.has_rot = true;
             } else {
@@ -62,13 +62,13 @@ impl Broker {
     }
 
     fn harm(&mut self, env: &mut Env, harm: Harm) {
-        self.mark(env, Kind::Fault, || format!("finds on its disk: {harm:?}"));
+        self.mark(env, Kind::Fault, || format!("scripted disk fault: {harm:?}"));
         match harm {
             Harm::LoseCheckpoints => {
                 self.disk.lose_both_checkpoints();
                 env.history.push(env.now_us, 0, Event::Damaged { records: false });
             }
-            // What was not synced may be lost in any order, and is in the journal.
+            // Unsynced segments can be lost in any order. The journal still has their data.
             Harm::LoseSegment(part, nth) => self.disk.lose_segment(part, nth),
             Harm::Rot(part) => {
                 self.disk.rot_segment(part, &mut env.choices);

@@ -1,4 +1,5 @@
-//! Producer epochs near their end, in the log of a coordinator that moves.
+//! Advances producer epochs to near exhaustion in the log of a transaction coordinator that changes
+//! leader.
 
 use bytes::Bytes;
 use verdict_core::batch::batches;
@@ -10,8 +11,8 @@ use crate::disk::{AgedEpochs, age_epochs_of};
 use crate::world::env::Env;
 
 impl Cluster {
-    /// The epochs of what has ended move to near their end, as many owners one after the other
-    /// would have done.
+    /// Advances the epochs of completed transactions to near exhaustion, as a long series of
+    /// producer instances would.
     fn age_epochs(&mut self, id: PartitionId, choices: &mut Source) -> AgedEpochs {
         let mut aged = AgedEpochs::new();
         for batch in &mut self.logs.entry(id).or_default().batches {
@@ -27,7 +28,8 @@ impl Cluster {
 }
 
 impl Env {
-    /// A coordinator that moves finds its producer epochs near their end, once.
+    /// May advance the producer epochs when a coordinator partition changes leader, at most once
+    /// per run.
     pub(super) fn maybe_age(&mut self, id: PartitionId) {
         if !self.epochs_to_age
             || !self.coordinates_ids(id)
@@ -42,7 +44,7 @@ impl Env {
         }
         self.epochs_to_age = false;
         if self.trace.wants_lines() {
-            let text = format!("{id:?} has its producer epochs near their end");
+            let text = format!("producer epochs in {id:?} are advanced to near exhaustion");
             self.trace.line(self.now_us, "world", &text);
         }
         self.note_aged(aged);

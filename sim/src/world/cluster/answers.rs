@@ -1,6 +1,8 @@
-//! Which answers of members rest on what is so: a member that is replaced and has not heard of it
-//! answers as of then, as long as it need not write. Clients cannot tell, and oracles that judge
-//! what only a leader knows must.
+//! Detects responses from stale leaders.
+//!
+//! A broker that does not know that it has been replaced responds from its old state, as long as it
+//! does not need to write. Clients cannot detect this, but oracles that check state known only to
+//! the current leader must.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +13,26 @@ use verdict_core::wire::Request;
 use super::{Cluster, TRANSACTIONAL_ID};
 use crate::world::env::Env;
 
-/// What an answer rests on.
+/// The leaderships that a response depends on.
 #[derive(Clone, Copy, Debug)]
 struct Grounds {
     broker: usize,
-    /// The partition that the broker has to lead.
+    /// The partition that the broker must lead.
     led: Option<PartitionId>,
-    /// The partition whose leader it asks.
+    /// The partition of the transaction coordinator that the broker consults.
     asked: Option<PartitionId>,
 }
 
-/// The epochs of both.
+/// The leader epochs of the two partitions in a [`Grounds`].
 type Epochs = [Option<i32>; 2];
 
-/// What members are about to answer.
+/// Tracks the leaderships that in-flight requests depend on.
 #[derive(Clone, Debug)]
 pub(super) struct Answering {
-    /// By member: the epochs of what it has heard that it leads, in this life.
+    /// Per broker: the leader epochs that its current incarnation has received.
     heard: Vec<BTreeMap<PartitionId, i32>>,
-    /// The grounds of requests that were begun with, as they were then; `None` were not so.
+    /// The basis of each request being handled, and the epochs when it started. `None` if the
+    /// broker was already stale.
     begun: BTreeMap<(ConnId, u32), (Grounds, Option<Epochs>)>,
 }
 
@@ -38,13 +41,14 @@ impl Answering {
         Self { heard: vec![BTreeMap::new(); size], begun: BTreeMap::new() }
     }
 
-    /// A member begins anew.
+    /// Clears the state of a broker that has restarted.
     pub(super) fn forget(&mut self, broker: usize) {
         self.heard[broker].clear();
     }
 }
 
-/// The transactional id that a leader, or a group's coordinator, asks the coordinator about.
+/// Returns the transactional id that a partition leader or group coordinator checks with the
+/// transaction coordinator.
 fn asks_about(request: &Request) -> Option<&str> {
     match request {
         Request::Produce(produce) => {
@@ -56,20 +60,21 @@ fn asks_about(request: &Request) -> Option<&str> {
 }
 
 impl Cluster {
-    /// A member has heard that it leads a partition.
+    /// Records that a broker has been notified that it leads a partition.
     pub(in crate::world) fn heard(&mut self, broker: usize, id: PartitionId, epoch: i32) {
         let known = self.answering.heard[broker].entry(id).or_insert(epoch);
         *known = epoch.max(*known);
     }
 
-    /// At which epoch a member leads a partition in truth, and knows.
+    /// Returns the leader epoch if the broker is the current leader of the partition and knows it.
     fn leads(&self, broker: usize, id: PartitionId) -> Option<i32> {
         let leader = self.leader(id)?;
         let heard = self.answering.heard[broker].get(&id) == Some(&leader.epoch);
         (heard && leader.node == broker as i32 + 1).then_some(leader.epoch)
     }
 
-    /// The same of the member that another one takes for the leader.
+    /// Returns the leader epoch if the broker knows the partition's current leader and that leader
+    /// knows it too.
     fn knows_who_leads(&self, broker: usize, id: PartitionId) -> Option<i32> {
         let leader = self.leader(id)?;
         let knows = self.told[broker].get(&id) == Some(&leader);
@@ -90,8 +95,8 @@ impl Cluster {
 }
 
 impl Env {
-    /// A member begins with a request of a client. Gives back the partition of the transactional
-    /// id that it coordinates, if it is asked as its coordinator.
+    /// Records that a broker has started to handle a client request. Returns the target partition,
+    /// unless the broker has to consult a transaction coordinator.
     pub(in crate::world) fn begins_with(
         &mut self,
         broker: usize,
@@ -108,11 +113,12 @@ impl Env {
         led.filter(|_| asked.is_none())
     }
 
-    /// Whether what is being answered does not rest on what is so, and was so all the time.
+    /// Returns whether the response being sent depends on a leadership that was not current for the
+    /// whole request.
     pub(in crate::world) fn answers_of_old(&mut self, conn: ConnId, corr: u32) -> bool {
         let Some(cluster) = &mut self.cluster else { return false };
         if cluster.bucket.is_some() {
-            // Its members answer only while they lead.
+            // Brokers that use a bucket respond only while they are the leader.
             return false;
         }
         let Some((grounds, epochs)) = cluster.answering.begun.remove(&(conn, corr)) else {
@@ -121,7 +127,7 @@ impl Env {
         epochs.is_none() || cluster.epochs(grounds) != epochs
     }
 
-    /// Nothing is answered over a connection any more.
+    /// Discards the requests of a closed connection.
     pub(in crate::world) fn answers_nothing(&mut self, conn: ConnId) {
         if let Some(cluster) = &mut self.cluster {
             let begun = &mut cluster.answering.begun;

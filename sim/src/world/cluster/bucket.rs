@@ -1,5 +1,5 @@
-//! The bucket that members keep their logs in, with what buckets do: what was created says that it
-//! is there already, what nobody heard of is there, or will be in a while.
+//! The simulated bucket and its faults. A successful conditional PUT can report that the object
+//! already exists, and an operation without a response can still take effect, possibly much later.
 
 use std::collections::BTreeMap;
 
@@ -18,32 +18,33 @@ use crate::world::env::Env;
 use crate::world::pins::Act;
 use crate::world::queue::Happening;
 
-/// How long a member waits for an answer that does not come, in microseconds.
+/// The maximum time that a broker waits for a lost response, in microseconds.
 const PATIENCE_US: u64 = 1_000_000;
-/// How much later than that something may still be created.
+/// The maximum delay after which such an operation can still take effect, in microseconds.
 const LATE_US: u64 = 40_000_000;
 
-/// What becomes of an operation.
+/// The simulated outcome of a bucket operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::world) enum Fate {
-    /// It is done, and its member is told.
+    /// The operation is applied and the broker receives the response.
     Plain,
-    /// It is done, and nobody hears of it.
+    /// The operation is applied but the response is lost.
     Unheard,
-    /// It is done, and said to have been done before: it was repeated on its way.
+    /// The PUT is applied but reports an existing object, because it was retried in transit.
     Repeated,
-    /// It is not done, and said to have been done before: something else was about the same name.
+    /// The PUT is not applied and reports an existing object, because of a concurrent request for
+    /// the same key.
     Conflict,
-    /// It never arrives.
+    /// The request is lost.
     Lost,
 }
 
-/// The objects.
+/// An in-memory bucket with invariant checks.
 #[derive(Clone, Debug, Default)]
 pub(in crate::world) struct Bucket {
     pub(in crate::world) memory: memory::Bucket,
     ledger: Ledger,
-    /// By member: until when it does not reach the bucket.
+    /// Per broker: the time until which it cannot reach the bucket.
     cut_until_us: BTreeMap<usize, u64>,
 }
 
@@ -56,7 +57,7 @@ impl Bucket {
         self.memory.perform(op)
     }
 
-    /// The topics, and who leads them in truth.
+    /// Returns the topics and their current leaders, according to the metadata in the bucket.
     fn topics(&self) -> Vec<PlacedTopic> {
         let mut topics: Vec<PlacedTopic> = Vec::new();
         for (name, id, leader) in self.ledger.observer.leaders() {
@@ -69,19 +70,19 @@ impl Bucket {
                 });
             }
             let leader = leader.unwrap_or(Leader { node: 1, epoch: -1 });
-            topics.last_mut().expect("one was added").leaders.push(leader);
+            topics.last_mut().expect("a topic was pushed above").leaders.push(leader);
         }
         topics
     }
 }
 
 impl Env {
-    /// Whether members keep their logs in a bucket.
+    /// Returns whether the brokers store their logs in a bucket.
     pub(crate) fn has_bucket(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.bucket.is_some())
     }
 
-    /// A member asks the bucket.
+    /// Sends a broker's operation to the bucket.
     pub(in crate::world) fn ask_bucket(
         &mut self,
         (broker, life): (usize, u32),
@@ -104,7 +105,7 @@ impl Env {
             None => {}
         }
         if fate == Fate::Unheard && self.choices.below(Label::BucketFate, 3) == 2 {
-            // What was cut off may still be done, long after.
+            // An operation that timed out can still take effect much later.
             at += self.choices.between(Label::BucketFate, 100_000, LATE_US);
         }
         if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
@@ -142,7 +143,7 @@ impl Env {
         }
     }
 
-    /// A member does not reach the bucket for a while.
+    /// Makes the bucket unreachable from a broker for `us` microseconds.
     fn cut_off(&mut self, broker: usize, us: u64) {
         let until = self.now_us + us;
         if let Some(bucket) = self.bucket_mut() {
@@ -150,10 +151,10 @@ impl Env {
         }
         let now_us = self.now_us;
         self.trace.tell(|teller| {
-            teller.broker(now_us, broker, Kind::Fault, "does not reach the bucket");
+            teller.broker(now_us, broker, Kind::Fault, "cannot reach the bucket");
         });
         if self.trace.wants_lines() {
-            self.trace.line(now_us, &format!("b{broker}"), "does not reach the bucket");
+            self.trace.line(now_us, &format!("b{broker}"), "cannot reach the bucket");
         }
     }
 
@@ -172,7 +173,7 @@ impl Env {
         self.queue.push(at, Happening::News { broker, life, input });
     }
 
-    /// An operation reaches the bucket, whether or not its member still lives.
+    /// Applies an operation that has reached the bucket, even if the broker has crashed since.
     pub(in crate::world) fn reach_bucket(
         &mut self,
         (broker, life): (usize, u32),
@@ -197,7 +198,7 @@ impl Env {
         }
     }
 
-    /// Who leads may be somebody else.
+    /// Updates the leaders after new metadata was written to the bucket.
     fn metadata_grew(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let Some(bucket) = &cluster.bucket else { return };
@@ -210,25 +211,29 @@ impl Env {
             .filter(|(id, leader)| before.get(id).is_some_and(|before| before != leader));
         for (id, leader) in moved.collect::<Vec<_>>() {
             if self.trace.wants_lines() {
-                let text = format!("{id:?} is led by b{} at {}", leader.node - 1, leader.epoch);
+                let text = format!(
+                    "leader of {id:?} is now b{} at epoch {}",
+                    leader.node - 1,
+                    leader.epoch
+                );
                 self.trace.line(self.now_us, "world", &text);
             }
             self.note_moved(id);
             if self.coordinates_ids(id) {
-                // It reckons anew how old transactions are, by a clock of its own.
+                // The new coordinator recomputes the ages of transactions with its own clock.
                 self.history.push(self.now_us, 0, Event::Served);
             }
         }
     }
 
-    /// Nobody is kept from the bucket any more.
+    /// Makes the bucket reachable from all brokers.
     pub(super) fn heal_bucket(&mut self) {
         if let Some(bucket) = self.bucket_mut() {
             bucket.cut_until_us.clear();
         }
     }
 
-    /// The bucket as it is now.
+    /// Returns the bucket, if the world has one.
     pub(in crate::world) fn bucket(&self) -> Option<&Bucket> {
         self.cluster.as_ref()?.bucket.as_ref()
     }

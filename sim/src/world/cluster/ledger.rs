@@ -1,7 +1,7 @@
-//! What has to hold of a bucket's objects, whether or not a client comes to notice.
+//! Invariants on the objects in a bucket, checked whether or not a client would notice a violation.
 //!
-//! Members that break these rules lose records only when a zombie, a sweep and a takeover meet. The
-//! rules are broken long before, and a broken one is a panic.
+//! A broker that violates them loses records only if a zombie broker, garbage collection and a
+//! takeover coincide. The violation itself happens much earlier, and causes a panic here.
 
 use std::collections::BTreeSet;
 
@@ -9,49 +9,62 @@ use verdict_core::cluster::moving::{Departure, DepartureError};
 use verdict_core::cluster::{BucketOp, Observer};
 use verdict_core::memory::Bucket;
 
-/// What is known of a bucket from its metadata.
+/// The state of a bucket as derived from its metadata.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     pub(super) observer: Observer,
-    /// Of each life that has ended, the seal that its process would meet.
+    /// The key of the seal that fences each ended incarnation.
     seals: BTreeSet<String>,
 }
 
 impl Ledger {
-    /// Reads what the metadata say by now; whether there was something new.
+    /// Reads new metadata objects and returns whether there were any.
     pub(super) fn observe(&mut self, bucket: &Bucket) -> bool {
         let mut is_new = false;
         while let Some(object) = bucket.objects.get(&self.observer.next_key()) {
-            assert!(self.observer.take(object), "members write what can be read");
+            assert!(
+                self.observer.take(object),
+                "failed to decode a metadata object written by a broker"
+            );
             is_new = true;
         }
         while let Some((life, seal)) = self.observer.next_ended(|op| bucket.look(&op)) {
-            assert!(seal.is_some(), "{life:?} is said to be over, and can go on writing");
+            assert!(
+                seal.is_some(),
+                "{life:?} has ended according to the metadata, but its journal is not sealed"
+            );
             self.seals.extend(seal);
         }
         is_new
     }
 
-    /// An object is about to be deleted.
+    /// Asserts that an object is safe to delete.
     pub(super) fn may_delete(&mut self, bucket: &Bucket, key: &str) {
         self.observe(bucket);
         assert!(
             !key.starts_with("metadata/"),
-            "{key} is deleted, and can be written a second time"
+            "metadata object {key} was deleted, so it could be written again"
         );
-        assert!(!self.seals.contains(key), "{key} is deleted, and its life could go on");
+        assert!(
+            !self.seals.contains(key),
+            "seal {key} was deleted, so the fenced incarnation could write again"
+        );
         if key.starts_with("segments/") && bucket.objects.contains_key(key) {
             let needed = self.observer.pieces(|op| bucket.look(&op));
-            assert!(!needed.contains(key), "{key} is deleted, and the next leader needs it");
+            assert!(
+                !needed.contains(key),
+                "remote segment {key} was deleted, but the next leader needs it"
+            );
         }
     }
 }
 
-/// A member had the bucket to itself for a while, and has left: the pieces of the logs are there, and no
-/// others.
+/// Asserts that the bucket holds exactly the remote segments that the logs refer to. Called after a
+/// single broker has collected the garbage and shut down.
 pub(in crate::world) fn is_tidy(bucket: &Bucket) {
     let mut perform = |op: BucketOp| Ok::<_, DepartureError>(bucket.look(&op));
-    let departure = Departure::read(&mut perform).expect("a bucket that all have left can be read");
+    let departure = Departure::read(&mut perform)
+        .expect("the bucket is readable after all brokers have shut down");
     for log in departure.logs {
         let named: BTreeSet<&str> = log.pieces.iter().map(|(read, _)| read.key()).collect();
         let folder = format!("segments/{:032x}/{}", log.id.topic_id.0, log.id.partition);
@@ -61,7 +74,8 @@ pub(in crate::world) fn is_tidy(bucket: &Bucket) {
             .partition(|key| key.contains("/known-"));
         assert!(
             pieces == named && known.len() <= 1,
-            "{} names {named:?}, and has {pieces:?} and {known:?}",
+            "topic {} refers to remote segments {named:?}, but the bucket has {pieces:?} \
+                 and state snapshots {known:?}",
             log.topic
         );
     }

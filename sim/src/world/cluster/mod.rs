@@ -1,12 +1,12 @@
-//! What is around the members of a cluster: who leads what, the store that holds what was
-//! committed, and the network between the members.
+//! The environment of clustered brokers: leader assignments, the store of committed data, and the
+//! inter-broker network.
 //!
-//! In some worlds members keep their logs in a [`bucket`], and work out themselves who leads. In the
-//! others the world says so, and its store takes a change only from the newest leader.
-//! Leadership may move
-//! while the old leader still believes ([`moves`]); who leads is told to each member in its own
-//! time, and to clients by the members they ask ([`routes`]). What an old leader answers is told
-//! from what a leader answers ([`answers`]), for oracles and not for clients.
+//! In some worlds the brokers store their logs in a [`bucket`] and elect leaders themselves. In the
+//! others the world assigns the leaders, and its store accepts changes only from the current
+//! leader. Leadership can change before the old leader knows it ([`moves`]). Each broker is
+//! notified after its own delay, and clients discover leaders by querying brokers ([`routes`]).
+//! Responses from stale leaders are flagged ([`answers`]) for the oracles; clients cannot see the
+//! flag.
 
 mod aging;
 mod answers;
@@ -39,17 +39,17 @@ use crate::choices::{Choices, Fault, Label};
 use crate::clients::{SIDE_PARTS, SIDE_TOPIC, TOPIC};
 use crate::history::Part;
 
-/// How long a member waits for the answer of another, in microseconds.
+/// The timeout of an inter-broker request, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;
-/// Producer ids that a member gets at once.
+/// The size of a producer id block.
 const PRODUCER_IDS: i64 = 20;
-/// Connections between members are numbered from here on.
+/// The first id of inter-broker connections.
 const FIRST_PEER_CONN: u64 = 1 << 40;
-/// The kind of key of a group, and of a transactional id, as FindCoordinator numbers them.
+/// The FindCoordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTIONAL_ID: i8 = 1;
 
-/// What a partition's committed log holds.
+/// The committed log of a partition.
 #[derive(Clone, Debug, Default)]
 struct SharedLog {
     log_start: i64,
@@ -57,44 +57,46 @@ struct SharedLog {
     batches: Vec<StoredBatch>,
 }
 
-/// A request between members that is under way.
+/// An inter-broker request in flight.
 #[derive(Clone, Debug)]
 struct Peer {
     from: usize,
     life: u32,
     id: PeerRequestId,
     to: usize,
-    /// The sender waits no longer.
+    /// Whether the sender has stopped waiting for the response.
     given_up: bool,
 }
 
-/// The cluster as its members do not see it.
+/// The true state of the cluster, which brokers cannot access directly.
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
     pub(super) size: usize,
     topics: Vec<PlacedTopic>,
     logs: BTreeMap<PartitionId, SharedLog>,
-    /// By member: the epochs of what it was given in this life.
+    /// Per broker: the leader epochs of the partitions sent to its current incarnation.
     given: Vec<BTreeMap<PartitionId, i32>>,
-    /// By member: nothing on the way to the store, or back, arrives before these.
+    /// Per broker: the arrival times of the last messages to and from the store. Later messages
+    /// arrive after them.
     on_the_way_us: Vec<(u64, u64)>,
     next_producer_id: i64,
     next_conn: u64,
     peers: BTreeMap<ConnId, Peer>,
-    /// By member: what it was last told.
+    /// Per broker: the leaders in its last update.
     told: Vec<BTreeMap<PartitionId, Leader>>,
-    /// Until when a member hears nothing of a partition's new leader.
+    /// The time until which a partition's new leader is hidden from a broker.
     hidden: BTreeMap<(usize, PartitionId), u64>,
-    /// By member: when it will hear something next.
+    /// Per broker: the time of its next leader update.
     next_tell_us: Vec<Option<u64>>,
-    /// Until when what one member sends another is lost.
+    /// The time until which messages from one broker to another are dropped.
     cuts: BTreeMap<(usize, usize), u64>,
-    /// Members that do not know WriteTxnMarkers v2.
+    /// The older brokers that do not support WriteTxnMarkers v2.
     of_old: Vec<usize>,
     routes: Routes,
     answering: Answering,
     internal_partitions: (i32, i32),
-    /// Where members keep their logs; without one the world says who leads, and keeps them.
+    /// The bucket that stores the logs. Without one, the world assigns the leaders and stores the
+    /// logs.
     bucket: Option<Bucket>,
 }
 
@@ -102,7 +104,7 @@ const fn id_of(topic: &PlacedTopic, partition: i32) -> PartitionId {
     PartitionId { topic_id: topic.id, partition }
 }
 
-/// The settings that a broker gives its internal topics.
+/// Returns the configuration that a broker uses for a topic; only internal topics have overrides.
 fn configs_of(topic: &str) -> Vec<(String, String)> {
     let internal = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
     let configs: &[_] = if matches!(topic, TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC) {
@@ -114,7 +116,8 @@ fn configs_of(topic: &str) -> Vec<(String, String)> {
 }
 
 impl Cluster {
-    /// A cluster of so many members; partitions are led by one after the other, from `first` on.
+    /// Creates a cluster of `size` brokers. Leaders are assigned round-robin, starting with broker
+    /// `first`.
     pub(super) fn new(
         size: usize,
         of_old: Vec<usize>,
@@ -162,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// The same, whose members keep their logs in a bucket. There are no topics yet.
+    /// Sets whether the brokers store their logs in a bucket. Such a cluster starts without topics.
     pub(super) fn in_bucket(mut self, is_so: bool) -> Self {
         if is_so {
             self.topics.clear();
@@ -171,7 +174,7 @@ impl Cluster {
         self
     }
 
-    /// The same, whose clients ask its members who leads.
+    /// Sets whether clients discover leaders by querying the brokers.
     pub(super) fn asked_by_clients(mut self, asks: bool) -> Self {
         self.routes = Routes::new(asks);
         self
@@ -213,7 +216,7 @@ impl Cluster {
         Placement { members, topics }
     }
 
-    /// All partitions, with their leaders.
+    /// Returns all partitions with their leaders.
     fn led(&self) -> Vec<(PartitionId, Leader)> {
         let of_topic = |topic: &PlacedTopic| {
             let id = topic.id;
@@ -224,7 +227,7 @@ impl Cluster {
         self.topics.iter().flat_map(of_topic).collect()
     }
 
-    /// What a member is to be told now.
+    /// Returns the inputs that bring a broker up to date with the leader assignments.
     pub(super) fn news_for(
         &mut self,
         broker: usize,
@@ -251,7 +254,8 @@ impl Cluster {
         news
     }
 
-    /// The store is asked to take what a turn changed; the partitions whose changes it refused.
+    /// Applies the changes of a turn to the store. Returns the partitions for which the broker was
+    /// fenced.
     fn commit(&mut self, broker: usize, changes: Vec<SharedChange>) -> Vec<PartitionId> {
         let mut fenced = Vec::new();
         for SharedChange { partition, epoch, what } in changes {
@@ -268,7 +272,8 @@ impl Cluster {
                     assert_eq!(
                         batch.base_offset(),
                         log.log_end,
-                        "b{broker} commits a batch of {partition:?} that leaves a hole, or is there"
+                        "b{broker} committed a batch to {partition:?} that does not start \
+                             at the log end offset"
                     );
                     log.log_end = batch.last_offset() + 1;
                     log.batches.push(batch);
@@ -279,7 +284,7 @@ impl Cluster {
         fenced
     }
 
-    /// The partition whose leader a request is for; `None` when any member will do.
+    /// Returns the partition whose leader must handle a request, or `None` if any broker can.
     fn target(&self, request: &Request) -> Option<PartitionId> {
         if let Some((kind, key)) = coordinated(request) {
             return self.coordinated_by(kind, key);
@@ -314,7 +319,7 @@ impl Cluster {
         self.partition_named(topic, partition)
     }
 
-    /// The partition whose leader coordinates a group or a transactional id.
+    /// Returns the partition whose leader coordinates a group or a transactional id.
     fn coordinated_by(&self, kind: i8, key: &str) -> Option<PartitionId> {
         let (offsets, transactions) = self.internal_partitions;
         let (topic, partitions) = match kind {
@@ -324,13 +329,14 @@ impl Cluster {
         self.partition_named(topic, partition_for(key, partitions))
     }
 
-    /// The name of a partition's topic.
+    /// Returns the name of a partition's topic.
     fn topic_of(&self, id: PartitionId) -> &str {
         let topic = self.topics.iter().find(|topic| topic.id == id.topic_id);
         topic.map_or("", |topic| topic.name.as_str())
     }
 
-    /// What a member of its own would be told, to lead every partition of the clients' topic.
+    /// Returns the inputs that make a single broker the leader of every partition of the clients'
+    /// topic, with the committed data.
     pub(super) fn committed(&self) -> Vec<ClusterInput> {
         let itself = Leader { node: 1, epoch: 1 };
         let of_clients = self.topics.iter().filter(|topic| topic.name.as_str() == TOPIC);
@@ -353,13 +359,13 @@ impl Cluster {
     }
 }
 
-/// What happens at the store.
+/// Operations on the shared store.
 impl Env {
     fn cluster_mut(&mut self) -> &mut Cluster {
-        self.cluster.as_mut().expect("only members ask for what a cluster does")
+        self.cluster.as_mut().expect("cluster operations require a clustered world")
     }
 
-    /// A member asks the store to commit.
+    /// Sends a broker's commit request to the store.
     pub(super) fn confirm(
         &mut self,
         (broker, life): (usize, u32),
@@ -377,7 +383,7 @@ impl Env {
         self.queue.push(at, Happening::Confirm { broker, life, id, changes });
     }
 
-    /// That has reached the store, whether or not the member still lives.
+    /// Applies a commit request that has reached the store, even if the broker has crashed since.
     pub(super) fn commit(
         &mut self,
         (broker, life): (usize, u32),
@@ -394,7 +400,7 @@ impl Env {
         self.queue.push(at, Happening::News { broker, life, input });
     }
 
-    /// A member wants producer ids.
+    /// Allocates a block of producer ids to a broker.
     pub(super) fn give_producer_ids(&mut self, broker: usize, life: u32) {
         let at = self.now_us + self.choices.between(Label::Latency, 50, 1_000);
         let first = self.cluster_mut().next_producer_id;

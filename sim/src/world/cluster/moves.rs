@@ -1,5 +1,5 @@
-//! Who leads what, and how the members hear of it: the old leader, and the others, in their own
-//! time.
+//! Changes partition leaders, and notifies the old leader and the other brokers after independent
+//! delays.
 
 use kacrab_protocol::generated::AlterPartitionReassignmentsRequestData;
 use kacrab_protocol::generated::alter_partition_reassignments_request::{
@@ -14,11 +14,12 @@ use crate::choices::{Choices, Fault, Label};
 use crate::world::env::Env;
 use crate::world::queue::Happening;
 
-/// A life that no member has: what is sent to it reaches nobody.
+/// An incarnation that no broker has. Responses addressed to it are dropped.
 const NO_LIFE: u32 = u32::MAX;
 
 impl Env {
-    /// A partition gets a new leader; the old one, and the others, hear of it in their own time.
+    /// Changes the leader of a partition. The old leader and the other brokers are notified after
+    /// independent delays.
     pub(in crate::world) fn move_leader(&mut self, id: PartitionId, to: usize) {
         if self.has_bucket() {
             return self.reassign(id, to);
@@ -29,7 +30,7 @@ impl Env {
         let epoch = leader.epoch;
         let now_us = self.now_us;
         if self.trace.wants_lines() {
-            let text = format!("{id:?} moves from b{old} to b{to} at epoch {epoch}");
+            let text = format!("leadership of {id:?} moves from b{old} to b{to} at epoch {epoch}");
             self.trace.line(now_us, "world", &text);
         }
         let topic = self.cluster_mut().topic_of(id).to_owned();
@@ -38,7 +39,7 @@ impl Env {
             if old == to {
                 teller.broker_minor(now_us, to, &format!("leads {partition}"));
             } else {
-                let text = format!("leads {partition} now, as b{old} did");
+                let text = format!("replaces b{old} as leader of {partition}");
                 teller.broker(now_us, to, Kind::Note, &text);
             }
         });
@@ -56,7 +57,8 @@ impl Env {
         }
     }
 
-    /// An operator asks a member over a bucket to lead a partition, and does not wait for the answer.
+    /// Sends AlterPartitionReassignments to a broker that uses a bucket, as an operator would, and
+    /// ignores the response.
     fn reassign(&mut self, id: PartitionId, to: usize) {
         let node = to as i32 + 1;
         let partition = ReassignablePartition {
@@ -72,13 +74,13 @@ impl Env {
         self.send_to_peer((to, NO_LIFE), PeerRequestId(0), node, 1, request);
     }
 
-    /// Whether the leader of a partition is the coordinator of transactional ids.
+    /// Returns whether the leader of a partition is a transaction coordinator.
     pub(in crate::world) fn coordinates_ids(&self, id: PartitionId) -> bool {
         let cluster = self.cluster.as_ref();
         cluster.is_some_and(|cluster| cluster.topic_of(id) == TRANSACTION_STATE_TOPIC)
     }
 
-    /// A member will hear who leads what.
+    /// Schedules a leader update for a broker.
     fn tell(&mut self, broker: usize) {
         let at = self.now_us + self.choices.between(Label::News, 100, 10_000);
         let planned = &mut self.cluster_mut().next_tell_us[broker];
@@ -88,7 +90,7 @@ impl Env {
         }
     }
 
-    /// Nothing is kept from anybody any more.
+    /// Ends all network partitions and delayed leader updates.
     pub(in crate::world) fn heal_cluster(&mut self) {
         self.heal_bucket();
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.bucket.is_none()) else {
@@ -102,14 +104,14 @@ impl Env {
         }
     }
 
-    /// A random partition moves to a random member.
+    /// Moves the leadership of a random partition to a random broker.
     pub(in crate::world) fn move_something(&mut self) {
         let led = self.cluster_mut().led();
         if led.is_empty() {
             return;
         }
         let size = self.cluster_mut().size as u32;
-        // Coordinators' partitions come up as often as all others together.
+        // Half of the moves are restricted to the transaction coordinators' partitions.
         let internal = self.choices.below(Label::Move, 2) == 0;
         let (_, transactions) = self.cluster_mut().internal_partitions;
         let among = if internal { &led[..led.len().min(transactions as usize)] } else { &led[..] };
@@ -118,7 +120,7 @@ impl Env {
         self.move_leader(id, to);
     }
 
-    /// A named partition moves; the other members hear of it so much later.
+    /// Changes the leader of the given partition. The other brokers are notified after `late_us`.
     pub(in crate::world) fn move_named(
         &mut self,
         topic: &str,
@@ -136,7 +138,8 @@ impl Env {
         self.move_leader(id, to);
     }
 
-    /// A member is there again: what it led, it leads at a new epoch.
+    /// Handles a broker becoming ready: each partition that it led gets a new leader epoch, and
+    /// sometimes a new leader.
     pub(in crate::world) fn member_is_ready(&mut self, broker: usize) {
         if self.cluster.is_none() || self.has_bucket() {
             return;
@@ -158,7 +161,7 @@ impl Env {
         self.tell(broker);
     }
 
-    /// A member gives a partition up.
+    /// Handles a broker resigning as the leader of a partition.
     pub(in crate::world) fn resigned(&mut self, broker: usize, id: PartitionId, epoch: i32) {
         let led = self.cluster_mut().leader_mut(id).copied();
         if led == Some(Leader { node: broker as i32 + 1, epoch }) {

@@ -1,4 +1,4 @@
-//! The network between the members of a cluster. All of it does nothing in a world of one node.
+//! The inter-broker network. It is unused with a standalone broker.
 
 use verdict_core::cluster::{ClusterInput, PeerError, PeerRequestId};
 use verdict_core::io::ConnId;
@@ -13,7 +13,7 @@ use crate::world::pins;
 use crate::world::queue::Happening;
 
 impl Env {
-    /// A member sends another a request. The network decides what becomes of it.
+    /// Sends an inter-broker request, which the network may drop or delay.
     pub(in crate::world) fn send_to_peer(
         &mut self,
         (from, life): (usize, u32),
@@ -56,7 +56,8 @@ impl Env {
         self.queue.push(at, Happening::Arrive { conn, corr, version, request });
     }
 
-    /// Now and then the network between two members is cut for a while, one way or both.
+    /// Occasionally partitions the network between two brokers for a while, in one or both
+    /// directions.
     fn maybe_cut(&mut self, from: usize, to: usize) {
         if !self.choices.chance(Label::PeersCut, self.profile.rate(Fault::PeersCut)) {
             return;
@@ -79,24 +80,25 @@ impl Env {
             || self.choices.chance(Label::PeerLost, self.profile.rate(Fault::PeerLost))
     }
 
-    /// Both ends have forgotten a connection between members.
+    /// Removes a closed inter-broker connection.
     pub(in crate::world) fn forget_peer(&mut self, conn: ConnId) {
         if let Some(cluster) = &mut self.cluster {
             cluster.peers.remove(&conn);
         }
     }
 
-    /// The member a connection between members leads to.
+    /// Returns the destination broker of an inter-broker connection.
     pub(in crate::world) fn peer_broker(&self, conn: ConnId) -> Option<usize> {
         self.cluster.as_ref()?.peers.get(&conn).map(|peer| peer.to)
     }
 
-    /// Whether the sender of a request between members waits no longer; `None` for a client's.
+    /// Returns whether the sender of an inter-broker request has stopped waiting, or `None` for a
+    /// client connection.
     pub(in crate::world) fn peer_gave_up(&self, conn: ConnId) -> Option<bool> {
         self.cluster.as_ref()?.peers.get(&conn).map(|peer| peer.given_up)
     }
 
-    /// A member answers another; `false` when the connection is a client's.
+    /// Sends an inter-broker response. Returns `false` for a client connection.
     pub(in crate::world) fn respond_to_peer(
         &mut self,
         conn: ConnId,
@@ -116,11 +118,12 @@ impl Env {
         self.trace.tell(|teller| {
             teller.broker_answers(self.now_us, way, conn, (api, response), arrives_us);
         });
-        // Of a lost one the sender learns when it has waited long enough.
+        // If the response is lost, the sender's request times out.
         true
     }
 
-    /// A request between members ends without an answer; `false` when there is none.
+    /// Fails an inter-broker request with a disconnect. Returns `false` if the connection has no
+    /// such request.
     pub(in crate::world) fn break_peer(&mut self, conn: ConnId) -> bool {
         let is_peer = self.peer_broker(conn).is_some();
         if is_peer {
@@ -129,7 +132,8 @@ impl Env {
         is_peer
     }
 
-    /// Gives back when the sender learns of it; `None` if it waits no longer.
+    /// Schedules the result for the sender and returns its arrival time, or `None` if the sender
+    /// has stopped waiting.
     fn end_peer(&mut self, conn: ConnId, result: &Result<Response, PeerError>) -> Option<u64> {
         let peer = self.cluster_mut().peers.get_mut(&conn)?;
         if std::mem::replace(&mut peer.given_up, true) {

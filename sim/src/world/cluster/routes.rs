@@ -1,5 +1,6 @@
-//! How clients find out who leads: they ask any member (Metadata for partitions, FindCoordinator
-//! for ids and groups) and believe the answer until it fails them.
+//! Leader discovery for clients. A client queries any broker (Metadata for partitions,
+//! FindCoordinator for transactional ids and groups) and caches the result until a request to that
+//! broker fails.
 
 use std::collections::BTreeMap;
 
@@ -13,22 +14,22 @@ use crate::clients::{find_coordinator, metadata};
 use crate::history::ClientId;
 use crate::world::env::Env;
 
-/// How long a client waits for somebody to tell it who leads, in microseconds.
+/// The timeout of a lookup, in microseconds.
 const PATIENCE_US: u64 = 500_000;
-/// How long it waits before it asks again.
+/// The backoff before a lookup is retried, in microseconds.
 const BACKOFF_US: u64 = 30_000;
 
-/// A question that is under way, or that is not to be asked again before a point of time.
+/// A lookup that is in flight or backing off.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     conn: Option<ConnId>,
     until_us: u64,
 }
 
-/// What clients believe.
+/// The clients' cached leaders and pending lookups.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Routes {
-    /// Whether they ask; else the world tells them.
+    /// Whether clients query the brokers. Otherwise the world provides the leaders.
     asks: bool,
     known: BTreeMap<(ClientId, PartitionId), usize>,
     asked: BTreeMap<(ClientId, PartitionId), Asked>,
@@ -44,7 +45,7 @@ impl Routes {
     }
 }
 
-/// What of an answer says who leads.
+/// Returns the node id of the leader or coordinator in a lookup response.
 fn leader_in(response: &Response, partition: i32) -> Option<i32> {
     let (code, node) = match response {
         Response::FindCoordinator(data) => {
@@ -61,7 +62,8 @@ fn leader_in(response: &Response, partition: i32) -> Option<i32> {
     (code == 0 && node > 0).then_some(node)
 }
 
-/// The transactional id (1) or group (0) whose coordinator a request is for.
+/// Returns the key type (0 for a group, 1 for a transactional id) and the key of the coordinator
+/// that must handle a request.
 pub(super) fn coordinated(request: &Request) -> Option<(i8, &str)> {
     Some(match request {
         Request::InitProducerId(init) => {
@@ -86,8 +88,8 @@ pub(super) fn coordinated(request: &Request) -> Option<(i8, &str)> {
 }
 
 impl Env {
-    /// The broker that a client sends a request to; `None` when it has to ask first, and will be
-    /// woken.
+    /// Returns the broker to which a client sends a request. Returns `None` if a lookup is needed
+    /// first; the client is woken when it ends.
     pub(crate) fn route(&mut self, client: ClientId, request: &Request) -> Option<usize> {
         let Some(cluster) = &self.cluster else { return Some(0) };
         let Some(id) = cluster.target(request) else {
@@ -105,13 +107,13 @@ impl Env {
         Some(leader)
     }
 
-    /// Who leads in truth.
+    /// Returns the actual leader of a partition.
     fn leader_now(&self, id: PartitionId) -> usize {
         let leader = self.cluster.as_ref().and_then(|cluster| cluster.leader(id));
         leader.map_or(0, |leader| leader.node as usize - 1)
     }
 
-    /// The same, for a sender that does not wait.
+    /// Like [`Self::route`], but uses the actual leader instead of waiting for a lookup.
     pub(in crate::world) fn route_now(&mut self, client: ClientId, request: &Request) -> usize {
         let Some(cluster) = &self.cluster else { return 0 };
         let Some(id) = cluster.target(request) else { return usize::from(client) % cluster.size };
@@ -119,14 +121,15 @@ impl Env {
         known.unwrap_or_else(|| self.leader_now(id))
     }
 
-    /// What a client takes a broker for was wrong, or the broker does not answer.
+    /// Invalidates a client's cached routes to a broker that is no longer the leader or does not
+    /// respond.
     pub(crate) fn forget_routes(&mut self, client: ClientId, broker: usize) {
         if let Some(cluster) = &mut self.cluster {
             cluster.routes.known.retain(|(of, _), to| *of != client || *to != broker);
         }
     }
 
-    /// The broker that a request would go to may be the wrong one.
+    /// Invalidates the cached routes to the broker that a request would be sent to.
     pub(crate) fn doubt_route(&mut self, client: ClientId, request: &Request) {
         if self.cluster.is_some() {
             let broker = self.route_now(client, request);
@@ -139,7 +142,7 @@ impl Env {
         let Some(cluster) = &self.cluster else { return };
         if let Some(asked) = cluster.routes.asked.get(&(client, id)).copied() {
             if asked.until_us > now_us {
-                // It is woken then.
+                // A wake-up is already scheduled for that time.
                 return;
             }
             if let Some(conn) = asked.conn {
@@ -162,7 +165,8 @@ impl Env {
         self.wake(client, asked.until_us);
     }
 
-    /// Whether an answer told a client who leads; it may go on.
+    /// Handles the response to a lookup and wakes the client. Returns `false` if the connection is
+    /// not for a lookup.
     pub(in crate::world) fn was_told_who_leads(
         &mut self,
         conn: ConnId,
@@ -181,7 +185,7 @@ impl Env {
         true
     }
 
-    /// Whether a connection that is gone was for such a question.
+    /// Schedules a retry if a closed connection was for a lookup, and returns whether it was.
     pub(in crate::world) fn was_asking(&mut self, conn: ConnId) -> bool {
         let asking = self.cluster.as_ref().and_then(|cluster| cluster.routes.of_conn(conn));
         if let Some(key) = asking {

@@ -1,4 +1,4 @@
-//! Classic groups: joining, syncing, heartbeats, leaving, and what an operator is shown.
+//! Classic groups: JoinGroup, SyncGroup, Heartbeat, LeaveGroup and the admin APIs.
 
 pub(super) mod rounds;
 
@@ -8,29 +8,29 @@ use bytes::Bytes;
 use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
-use super::desk::{Sent, answer, holds, same};
+use super::desk::{Sent, holds, request, same};
 use super::say::text;
 use super::{Desk, Graded, HOUR_MS, Wrong};
 use crate::clients::TOPIC;
 
-/// A member, as it knows itself.
+/// The client-side state of a classic group member.
 #[derive(Clone, Debug)]
 pub(super) struct Seat {
     pub(super) group: String,
     pub(super) member: String,
     pub(super) instance: Option<String>,
     pub(super) generation: i32,
-    /// What kind of group it takes this for.
+    /// The protocol type.
     pub(super) kind: &'static str,
-    /// What it speaks, best first, each with what it says there.
+    /// The supported protocols in order of preference, each with its metadata.
     pub(super) protocols: Vec<(&'static str, Bytes)>,
-    /// What the group speaks.
+    /// The protocol that the group selected.
     protocol: &'static str,
     session_ms: i32,
     rebalance_ms: i32,
-    /// What it was given.
+    /// The member's assignment.
     share: Bytes,
-    /// A Join that waits for the others.
+    /// A JoinGroup request that is waiting for the other members.
     joins: Option<Sent>,
 }
 
@@ -117,12 +117,12 @@ impl Seat {
         k::LeaveGroupRequestData { group_id, members, ..Default::default() }
     }
 
-    /// Asks for an id, as who does not have one yet is told to.
+    /// Obtains a member id through MEMBER_ID_REQUIRED, unless the member has one or is static.
     pub(super) fn introduce(&mut self, desk: &mut Desk<'_>) -> Graded {
         if !self.member.is_empty() || self.instance.is_some() {
             return Ok(());
         }
-        let told = answer!(desk, 9, JoinGroup(self.join()));
+        let told = request!(desk, 9, JoinGroup(self.join()));
         let right = k::JoinGroupResponseData {
             error_code: 79,
             generation_id: -1,
@@ -130,30 +130,33 @@ impl Seat {
             member_id: told.member_id.clone(),
             ..Default::default()
         };
-        holds("an id begins with the client's", told.member_id.as_str().starts_with("sim-"))?;
+        holds(
+            "member id must start with the client id",
+            told.member_id.as_str().starts_with("sim-"),
+        )?;
         self.member = told.member_id.as_str().to_owned();
-        same("a first join", told, right)
+        same("response to the first JoinGroup", told, right)
     }
 }
 
 impl Seat {
-    /// As [`Self::introduce`], where the group gives ids of another form.
+    /// Like [`Self::introduce`], for groups whose member ids have a different format.
     pub(super) fn introduce_anyhow(&mut self, desk: &mut Desk<'_>) -> Graded {
-        let told = answer!(desk, 9, JoinGroup(self.join()));
+        let told = request!(desk, 9, JoinGroup(self.join()));
         self.member = told.member_id.as_str().to_owned();
-        same("a first join", told.error_code, 79)
+        same("error code of the first JoinGroup", told.error_code, 79)
     }
 }
 
 fn joined(desk: &mut Desk<'_>, sent: Sent) -> Graded<k::JoinGroupResponseData> {
     match desk.wait(sent)? {
         Response::JoinGroup(data) => Ok(data),
-        other => Err(Wrong(format!("no answer to a join: {other:?}"))),
+        other => Err(Wrong(format!("expected a JoinGroup response, got {other:?}"))),
     }
 }
 
-/// All join, and the generation begins with this number and protocol. Who leads gives each its
-/// share.
+/// Runs a rebalance: all members join, the given generation and protocol are expected, and the
+/// leader distributes the assignments. Returns the index of the leader.
 fn rally(
     desk: &mut Desk<'_>,
     seats: &mut [Seat],
@@ -199,15 +202,16 @@ fn rally(
             members: if leader.as_str() == seat.member { members.clone() } else { Vec::new() },
             ..Default::default()
         };
-        same("a join", told, right)?;
+        same("JoinGroup response", told, right)?;
     }
     let leads = seats.iter().position(|seat| seat.member == leader.as_str());
-    let leads = leads.ok_or_else(|| Wrong("the leader is no member".to_owned()))?;
+    let leads = leads.ok_or_else(|| Wrong("the group leader is not a member".to_owned()))?;
     share_out(desk, seats, leads, protocol)?;
     Ok(leads)
 }
 
-/// The leader gives each member a share, and each gets its own. The others ask first, or after that.
+/// Sends SyncGroup for all members and checks that each receives its own assignment. The followers
+/// sync either before or after the leader.
 fn share_out(desk: &mut Desk<'_>, seats: &mut [Seat], leads: usize, protocol: &str) -> Graded {
     for (at, seat) in seats.iter_mut().enumerate() {
         seat.share = Bytes::from(format!("share {at} of generation {}", seat.generation));
@@ -231,14 +235,14 @@ fn share_out(desk: &mut Desk<'_>, seats: &mut [Seat], leads: usize, protocol: &s
             ..Default::default()
         };
         match desk.wait(sent)? {
-            Response::SyncGroup(told) => same("a share", told, right)?,
-            other => return Err(Wrong(format!("no share: {other:?}"))),
+            Response::SyncGroup(told) => same("SyncGroup response", told, right)?,
+            other => return Err(Wrong(format!("expected a SyncGroup response, got {other:?}"))),
         }
     }
     Ok(())
 }
 
-/// What DescribeGroups has to tell of a stable group.
+/// Returns the expected DescribeGroups result for a stable group.
 fn described(
     group: &str,
     seats: &[Seat],
@@ -272,13 +276,17 @@ pub(super) fn describe(
     group: &str,
 ) -> Graded<k::describe_groups_response::DescribedGroup> {
     let request = k::DescribeGroupsRequestData { groups: vec![text(group)], ..Default::default() };
-    let mut told = answer!(desk, 6, DescribeGroups(request));
-    let mut told = told.groups.pop().ok_or_else(|| Wrong("no group is described".to_owned()))?;
+    let mut told = request!(desk, 6, DescribeGroups(request));
+    let mut told = told
+        .groups
+        .pop()
+        .ok_or_else(|| Wrong("DescribeGroups response contains no group".to_owned()))?;
     told.members.sort_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
     Ok(told)
 }
 
-/// Whether the group is listed among those of a state and a type, and as what.
+/// Lists groups with a state filter and a type filter. Returns the group's protocol type, state and
+/// type if it is listed.
 pub(super) fn listed(
     desk: &mut Desk<'_>,
     group: &str,
@@ -290,7 +298,7 @@ pub(super) fn listed(
         types_filter: if kind.is_empty() { Vec::new() } else { vec![text(kind)] },
         ..Default::default()
     };
-    let told = answer!(desk, 5, ListGroups(request));
+    let told = request!(desk, 5, ListGroups(request));
     let found = told.groups.iter().find(|listed| listed.group_id.as_str() == group);
     Ok(found.map(|listed| {
         let (protocol, state) = (listed.protocol_type.as_str(), listed.group_state.as_str());
@@ -305,12 +313,13 @@ pub(super) fn delete_group(group: &str) -> Request {
     })
 }
 
-/// All heartbeats are answered with these codes.
+/// Sends a heartbeat for each member and expects the given error code.
 fn beats(desk: &mut Desk<'_>, seats: &[Seat], right: i16) -> Graded {
     seats.iter().try_for_each(|seat| desk.code(4, seat.beat(), right))
 }
 
-/// A group comes to be, changes its mind, loses members in each way there is, and is deleted.
+/// Checks the lifecycle of a group: creation, a metadata change, members that leave or time out,
+/// and deletion.
 pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("classic");
     let mut seats = vec![
@@ -329,20 +338,32 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     commits(desk, &seats)?;
     desk.may_reopen()?;
     beats(desk, &seats, 0)?;
-    same("a stable group", describe(desk, &group)?, described(&group, &seats, "q"))?;
+    same(
+        "description of the stable group",
+        describe(desk, &group)?,
+        described(&group, &seats, "q"),
+    )?;
     let as_listed = |state: &str| Some(("exam".to_owned(), state.to_owned(), "classic".to_owned()));
-    same("a list", listed(desk, &group, "stable", "Classic")?, as_listed("Stable"))?;
-    same("a list", listed(desk, &group, "Empty", "")?, None)?;
-    same("a list", listed(desk, &group, "", "consumer")?, None)?;
+    same(
+        "ListGroups with matching filters",
+        listed(desk, &group, "stable", "Classic")?,
+        as_listed("Stable"),
+    )?;
+    same("ListGroups filtered by another state", listed(desk, &group, "Empty", "")?, None)?;
+    same("ListGroups filtered by another group type", listed(desk, &group, "", "consumer")?, None)?;
     desk.code(2, delete_group(&group), 68)?;
-    // Nothing is new for who asks again as it did; the leader asks for a new generation so.
+    // A member that rejoins with changed metadata triggers a rebalance.
     seats[1].protocols[0].1 = Bytes::from_static(b"something else");
     let changed = desk.send(9, Request::JoinGroup(seats[1].join()));
     desk.rest(5)?;
     desk.code(4, seats[0].beat(), 27)?;
-    holds("a rebalance waits for everybody", desk.is_answered(changed).is_none())?;
+    holds(
+        "JoinGroup must not complete before all members have rejoined",
+        desk.is_answered(changed).is_none(),
+    )?;
     seats[1].joins = Some(desk.send(9, Request::JoinGroup(seats[1].join())));
-    joined(desk, changed).and_then(|told| same("an older join", told.error_code, 27))?;
+    joined(desk, changed)
+        .and_then(|told| same("error code of a superseded JoinGroup", told.error_code, 27))?;
     rally(desk, &mut seats, 2, "q")?;
     leave_and_be_silent(desk, &mut seats)?;
     let empty = k::describe_groups_response::DescribedGroup {
@@ -351,24 +372,28 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
         ..described(&group, &[], "")
     };
     desk.may_reopen()?;
-    same("an empty group", describe(desk, &group)?, empty)?;
-    same("a list", listed(desk, &group, "", "")?, as_listed("Empty"))?;
+    same("description of the empty group", describe(desk, &group)?, empty)?;
+    same("ListGroups after all members left", listed(desk, &group, "", "")?, as_listed("Empty"))?;
     if desk.pick(2) == 1 {
         desk.code(2, delete_group(&group), 0)?;
     } else {
-        // With its offsets, a day after its last member has left.
+        // The group expires with its offsets, one day after its last member left.
         desk.reopen(22 * HOUR_MS)?;
         desk.rest(1_500)?;
-        same("a list", listed(desk, &group, "", "")?, as_listed("Empty"))?;
+        same(
+            "ListGroups before the group expires",
+            listed(desk, &group, "", "")?,
+            as_listed("Empty"),
+        )?;
         desk.reopen(3 * HOUR_MS)?;
         desk.rest(1_500)?;
     }
     desk.may_reopen()?;
     desk.code(2, delete_group(&group), 69)?;
-    same("a list", listed(desk, &group, "", "")?, None)
+    same("ListGroups after the group was removed", listed(desk, &group, "", "")?, None)
 }
 
-/// An offset of the clients' topic, as a member of a generation.
+/// Builds an OffsetCommit request for the clients' topic from a member of the given generation.
 fn commit(group: &str, member: &str, generation: i32) -> Request {
     let partition = k::offset_commit_request::OffsetCommitRequestPartition {
         committed_offset: 7,
@@ -389,7 +414,7 @@ fn commit(group: &str, member: &str, generation: i32) -> Request {
     })
 }
 
-/// Only who is a member now may commit offsets.
+/// Checks that only members of the current generation can commit offsets.
 fn commits(desk: &mut Desk<'_>, seats: &[Seat]) -> Graded {
     let group = &seats[0].group;
     let (member, generation) = (&seats[0].member, seats[0].generation);
@@ -399,7 +424,7 @@ fn commits(desk: &mut Desk<'_>, seats: &[Seat]) -> Graded {
     desk.code(8, commit(group, "", -1), 25)
 }
 
-/// What is refused in a stable group, and changes nothing.
+/// Checks that a stable group rejects invalid requests without changing its state.
 fn refusals(desk: &mut Desk<'_>, seats: &[Seat]) -> Graded {
     let older = Seat { generation: 0, ..seats[0].clone() };
     desk.code(4, older.beat(), 22)?;
@@ -416,24 +441,28 @@ fn refusals(desk: &mut Desk<'_>, seats: &[Seat]) -> Graded {
     let right = seats.iter().map(|seat| (seat.member.clone(), seat.share.clone()));
     let right: BTreeMap<String, Bytes> = right.collect();
     for seat in seats {
-        let told = answer!(desk, 5, SyncGroup(seat.sync(&[])));
-        same("a share that is asked for again", told.assignment, right[&seat.member].clone())?;
+        let told = request!(desk, 5, SyncGroup(seat.sync(&[])));
+        same("assignment in a repeated SyncGroup", told.assignment, right[&seat.member].clone())?;
     }
     Ok(())
 }
 
-/// One leaves, one is silent for too long, and the last one leaves.
+/// One member leaves, the session of another expires, and then the last one leaves.
 fn leave_and_be_silent(desk: &mut Desk<'_>, seats: &mut Vec<Seat>) -> Graded {
     let gone = seats.remove(desk.pick(3) as usize);
-    let told = answer!(desk, 5, LeaveGroup(gone.leave()));
-    same("a leave", (told.error_code, told.members[0].error_code), (0, 0))?;
-    let told = answer!(desk, 5, LeaveGroup(gone.leave()));
-    same("another leave", (told.error_code, told.members[0].error_code), (0, 25))?;
+    let told = request!(desk, 5, LeaveGroup(gone.leave()));
+    same("error codes of LeaveGroup", (told.error_code, told.members[0].error_code), (0, 0))?;
+    let told = request!(desk, 5, LeaveGroup(gone.leave()));
+    same(
+        "error codes of a repeated LeaveGroup",
+        (told.error_code, told.members[0].error_code),
+        (0, 25),
+    )?;
     beats(desk, seats, 27)?;
-    // Without a majority it is the first of a Java HashMap.
+    // A tied vote is decided by the iteration order of a Java HashMap.
     let protocol = if seats.iter().any(|seat| seat.protocols[0].0 == "p") { "p" } else { "q" };
     rally(desk, seats, 3, protocol)?;
-    // Silent for its session. The other one commits, which is a sign of life.
+    // One member lets its session expire. The other commits offsets, which counts as a heartbeat.
     for _ in 0..3 {
         desk.rest(2_500)?;
         desk.code(8, commit(&seats[0].group, &seats[0].member, 3), 0)?;
@@ -444,58 +473,83 @@ fn leave_and_be_silent(desk: &mut Desk<'_>, seats: &mut Vec<Seat>) -> Graded {
     seats.truncate(1);
     let protocol = seats[0].protocols[0].0;
     rally(desk, seats, 4, protocol)?;
-    let told = answer!(desk, 5, LeaveGroup(seats[0].leave()));
-    same("the last leave", told.members[0].error_code, 0)
+    let told = request!(desk, 5, LeaveGroup(seats[0].leave()));
+    same("error code of the last member's LeaveGroup", told.members[0].error_code, 0)
 }
 
-/// Static members: they come back without a rebalance, and fence who has their name.
+/// Checks that static members rejoin without a rebalance and fence the previous holder of their
+/// instance id.
 pub(super) fn statics(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("static");
     let named = |name: &str, says: &str| Seat {
         instance: Some(name.to_owned()),
-        // Named twice it counts once.
+        // A protocol that is listed twice counts once.
         ..Seat::new(&group, &["p", "p"], says)
     };
     let mut seats = vec![named("i1", "one"), named("i2", "two")];
     let leads = rally(desk, &mut seats, 1, "p")?;
     desk.may_reopen()?;
-    same("static members", describe(desk, &group)?, described(&group, &seats, "p"))?;
+    same(
+        "description of the group with static members",
+        describe(desk, &group)?,
+        described(&group, &seats, "p"),
+    )?;
     for at in [1 - leads, leads] {
         let old = seats[at].clone();
         seats[at].member = String::new();
-        let told = answer!(desk, 9, JoinGroup(seats[at].join()));
-        holds("a static member that is back has a new id", told.member_id.as_str() != old.member)?;
+        let told = request!(desk, 9, JoinGroup(seats[at].join()));
+        holds(
+            "a rejoining static member must get a new member id",
+            told.member_id.as_str() != old.member,
+        )?;
         seats[at].member = told.member_id.as_str().to_owned();
-        same("a return", (told.error_code, told.generation_id), (0, 1))?;
-        same("who leads keeps the shares", told.skip_assignment, at == leads)?;
-        let told = answer!(desk, 5, SyncGroup(seats[at].sync(&[])));
-        same("a share after a return", told.assignment, old.share.clone())?;
+        same(
+            "error code and generation after a static member rejoins",
+            (told.error_code, told.generation_id),
+            (0, 1),
+        )?;
+        same(
+            "skip_assignment (set only for the leader) after a static member rejoins",
+            told.skip_assignment,
+            at == leads,
+        )?;
+        let told = request!(desk, 5, SyncGroup(seats[at].sync(&[])));
+        same("assignment after a static member rejoins", told.assignment, old.share.clone())?;
         desk.code(4, old.beat(), 82)?;
         desk.code(5, Request::SyncGroup(old.sync(&[])), 82)?;
         desk.code(9, Request::JoinGroup(old.join()), 82)?;
         desk.may_reopen()?;
-        same("static members", describe(desk, &group)?, described(&group, &seats, "p"))?;
+        same(
+            "description of the group after a static member rejoins",
+            describe(desk, &group)?,
+            described(&group, &seats, "p"),
+        )?;
     }
     beats(desk, &seats, 0)?;
-    // Somebody else takes one out, by its name alone.
+    // An admin client removes a member by its instance id alone.
     let by_name = Seat { member: String::new(), ..seats[0].clone() };
-    let told = answer!(desk, 5, LeaveGroup(by_name.leave()));
-    same("a removal", (told.error_code, told.members[0].error_code), (0, 0))?;
+    let told = request!(desk, 5, LeaveGroup(by_name.leave()));
+    same(
+        "error codes of LeaveGroup by instance id",
+        (told.error_code, told.members[0].error_code),
+        (0, 0),
+    )?;
     desk.code(4, seats[0].beat(), 25)?;
     desk.code(4, seats[1].beat(), 27)?;
     seats.remove(0);
     rally(desk, &mut seats, 2, "p")?;
-    // What has another subscription begins a generation.
+    // A static member rejoins with a different subscription.
     seats[0].member = String::new();
     seats[0].protocols[0].1 = Bytes::from_static(b"changed");
     seats[0].protocols.push(("q", Bytes::from_static(b"more")));
-    let told = answer!(desk, 9, JoinGroup(seats[0].join()));
-    same("a return with another subscription", told.error_code, 0)?;
+    let told = request!(desk, 9, JoinGroup(seats[0].join()));
+    same("error code of a static member's JoinGroup with a new subscription", told.error_code, 0)?;
     seats[0].member = told.member_id.as_str().to_owned();
     late(desk)
 }
 
-/// Who joins and never asks for its share is out when the time for a rebalance is over.
+/// Checks that a member that joins but never sends SyncGroup is removed after the rebalance
+/// timeout.
 fn late(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("late");
     let mut seats = vec![Seat::new(&group, &["p"], "one"), Seat::new(&group, &["p"], "two")];
@@ -505,9 +559,16 @@ fn late(desk: &mut Desk<'_>) -> Graded {
     }
     let mut leads = 0;
     for (at, seat) in seats.iter_mut().enumerate() {
-        let sent = seat.joins.take().ok_or_else(|| Wrong("nobody joins".to_owned()))?;
+        let sent = seat
+            .joins
+            .take()
+            .ok_or_else(|| Wrong("no JoinGroup request is in flight".to_owned()))?;
         let told = joined(desk, sent)?;
-        same("a join", (told.error_code, told.generation_id), (0, 1))?;
+        same(
+            "error code and generation of JoinGroup",
+            (told.error_code, told.generation_id),
+            (0, 1),
+        )?;
         seat.generation = 1;
         leads = if told.leader.as_str() == seat.member { at } else { leads };
     }

@@ -1,4 +1,4 @@
-//! Consumer groups (KIP-848): who is given what, in which epoch, and what an operator is shown.
+//! Consumer groups (KIP-848): assignments, epochs and the admin APIs.
 
 pub(super) mod beats;
 pub(super) mod churn;
@@ -10,17 +10,17 @@ use kacrab_protocol::uuid::KafkaUuid;
 use verdict_core::wire::Request;
 
 use super::classic::{delete_group, listed};
-use super::desk::{answer, holds, same};
+use super::desk::{holds, request, same};
 use super::say::{create, text};
 use super::{Desk, Graded, Wrong};
 
-/// Partitions by topic: the place of the topic among those of the exam.
+/// An assignment: partitions by the index of their topic in the check's topic list.
 type Share = BTreeMap<usize, BTreeSet<i32>>;
 
-/// A topic of an exam: its name, its id, how many partitions it has.
+/// The name, id and partition count of a topic.
 pub(super) type Topic = (String, KafkaUuid, i32);
 
-/// A member, as it knows itself.
+/// The client-side state of a consumer group member.
 #[derive(Clone, Debug)]
 pub(super) struct Seat {
     group: String,
@@ -28,13 +28,13 @@ pub(super) struct Seat {
     pub(super) instance: Option<String>,
     rack: Option<&'static str>,
     pub(super) epoch: i32,
-    /// Places of the topics that it names.
+    /// The indexes of the topics that the member subscribes to by name.
     topics: Vec<usize>,
     pattern: Option<String>,
     pub(super) assignor: Option<&'static str>,
-    /// What it has.
+    /// The partitions that the member owns.
     pub(super) has: Share,
-    /// What it was told to have.
+    /// The last assignment received from the coordinator.
     told: Share,
 }
 
@@ -57,7 +57,8 @@ impl Seat {
         }
     }
 
-    /// What it says in a heartbeat: everything when it joins, else what it has.
+    /// Builds a heartbeat: with all fields when joining, and otherwise with only the owned
+    /// partitions.
     pub(super) fn beat(&self, topics: &[Topic]) -> k::ConsumerGroupHeartbeatRequestData {
         let joins = self.epoch == 0;
         let owned = self.has.iter().map(|(at, partitions)| {
@@ -84,33 +85,34 @@ impl Seat {
         }
     }
 
-    /// A heartbeat; whether there was news for it.
+    /// Sends a heartbeat and returns whether the member's epoch or assignment changed.
     pub(super) fn ask(&mut self, desk: &mut Desk<'_>, topics: &[Topic]) -> Graded<bool> {
         let beat = self.beat(topics);
         self.tell(desk, topics, beat)
     }
 
-    /// A heartbeat that says this.
+    /// Sends the given heartbeat and applies the response.
     fn tell(
         &mut self,
         desk: &mut Desk<'_>,
         topics: &[Topic],
         beat: k::ConsumerGroupHeartbeatRequestData,
     ) -> Graded<bool> {
-        let told = answer!(desk, 1, ConsumerGroupHeartbeat(beat));
+        let told = request!(desk, 1, ConsumerGroupHeartbeat(beat));
         if told.error_code != 0 {
-            return Err(Wrong(format!("a heartbeat of {self:?} is refused: {told:?}")));
+            return Err(Wrong(format!("heartbeat of {self:?} was rejected: {told:?}")));
         }
-        same("the member id", told.member_id, Some(text(&self.member)))?;
-        same("the interval", told.heartbeat_interval_ms, INTERVAL_MS)?;
-        holds("epochs go up", told.member_epoch >= self.epoch)?;
+        same("member id in the heartbeat response", told.member_id, Some(text(&self.member)))?;
+        same("heartbeat interval", told.heartbeat_interval_ms, INTERVAL_MS)?;
+        holds("member epoch must not decrease", told.member_epoch >= self.epoch)?;
         let had = (self.epoch, self.has.clone());
         self.epoch = told.member_epoch;
         if let Some(assignment) = told.assignment {
             self.told = Share::new();
             for one in assignment.topic_partitions {
                 let at = topics.iter().position(|topic| topic.1 == one.topic_id);
-                let at = at.ok_or_else(|| Wrong("a topic that nobody asked for".to_owned()))?;
+                let at =
+                    at.ok_or_else(|| Wrong("assignment contains an unknown topic".to_owned()))?;
                 self.told.insert(at, one.partitions.into_iter().collect());
             }
         }
@@ -127,8 +129,12 @@ impl Seat {
             rebalance_timeout_ms: -1,
             ..Default::default()
         };
-        let told = answer!(desk, 1, ConsumerGroupHeartbeat(beat));
-        same("a leave", (told.error_code, told.member_epoch), (0, epoch))
+        let told = request!(desk, 1, ConsumerGroupHeartbeat(beat));
+        same(
+            "error code and member epoch of a leave heartbeat",
+            (told.error_code, told.member_epoch),
+            (0, epoch),
+        )
     }
 
     fn refused(&self, desk: &mut Desk<'_>, topics: &[Topic], right: i16) -> Graded {
@@ -136,7 +142,7 @@ impl Seat {
     }
 }
 
-/// Everybody beats until nobody hears anything new; the group's epoch then.
+/// Sends heartbeats for all members until nothing changes, and returns the group epoch.
 pub(super) fn settle(desk: &mut Desk<'_>, seats: &mut [Seat], topics: &[Topic]) -> Graded<i32> {
     for _ in 0..12 {
         let mut news = false;
@@ -145,11 +151,14 @@ pub(super) fn settle(desk: &mut Desk<'_>, seats: &mut [Seat], topics: &[Topic]) 
         }
         if !news {
             let epoch = seats[0].epoch;
-            holds("all are in one epoch", seats.iter().all(|seat| seat.epoch == epoch))?;
+            holds(
+                "all members of a stable group must have the same epoch",
+                seats.iter().all(|seat| seat.epoch == epoch),
+            )?;
             return Ok(epoch);
         }
     }
-    Err(Wrong(format!("the group does not come to rest: {seats:?}")))
+    Err(Wrong(format!("group did not become stable: {seats:?}")))
 }
 
 fn of_share(share: &Share, topics: &[Topic]) -> k::consumer_group_describe_response::Assignment {
@@ -170,7 +179,7 @@ fn of_share(share: &Share, topics: &[Topic]) -> k::consumer_group_describe_respo
     }
 }
 
-/// The group is described as its members know it.
+/// Checks that ConsumerGroupDescribe matches the members' own state.
 fn is_described(
     desk: &mut Desk<'_>,
     seats: &[Seat],
@@ -182,7 +191,7 @@ fn is_described(
         group_ids: vec![group.clone()],
         ..Default::default()
     };
-    let mut told = answer!(desk, 1, ConsumerGroupDescribe(request));
+    let mut told = request!(desk, 1, ConsumerGroupDescribe(request));
     for member in told.groups.iter_mut().flat_map(|group| &mut group.members) {
         for share in [&mut member.assignment, &mut member.target_assignment] {
             share.topic_partitions.sort_by(|a, b| a.topic_name.as_str().cmp(b.topic_name.as_str()));
@@ -219,35 +228,42 @@ fn is_described(
         authorized_operations: i32::MIN,
         ..Default::default()
     };
-    same("a consumer group", told.groups, vec![right])
+    same("ConsumerGroupDescribe response", told.groups, vec![right])
 }
 
 fn count(seat: &Seat) -> usize {
     seat.has.values().map(BTreeSet::len).sum()
 }
 
-/// Every partition that somebody wants is with exactly one member, who wants it.
+/// Checks that every partition of a subscribed topic is assigned to exactly one of its subscribers.
 fn is_whole(seats: &[Seat], topics: &[Topic]) -> Graded {
     let mut all: Vec<(usize, i32)> = Vec::new();
     for seat in seats {
         for (at, partitions) in &seat.has {
-            holds("nobody has what they did not ask for", seat.topics.contains(at))?;
+            holds(
+                "a member must only own partitions of topics that it subscribes to",
+                seat.topics.contains(at),
+            )?;
             all.extend(partitions.iter().map(|partition| (*at, *partition)));
         }
     }
     all.sort_unstable();
     let wanted: BTreeSet<usize> = seats.iter().flat_map(|seat| seat.topics.clone()).collect();
     let right = wanted.into_iter().flat_map(|at| (0..topics[at].2).map(move |part| (at, part)));
-    same("what all have together", all, right.collect())
+    same("partitions owned by all members", all, right.collect())
 }
 
-/// With `uniform` shares differ by one at most; with `range` each has its run of every topic.
+/// Checks the balance: with `uniform`, assignment sizes differ by at most one; with `range`, each
+/// member has its range of every topic.
 fn is_fair(seats: &[Seat], topics: &[Topic], assignor: &str) -> Graded {
     is_whole(seats, topics)?;
     if assignor == "uniform" {
         let counts = seats.iter().map(count);
         let (most, least) = (counts.clone().max(), counts.min());
-        return holds(&format!("shares are even: {seats:?}"), most <= least.map(|least| least + 1));
+        return holds(
+            &format!("assignment sizes must differ by at most one: {seats:?}"),
+            most <= least.map(|least| least + 1),
+        );
     }
     let mut order: Vec<&Seat> = seats.iter().collect();
     order.sort_by(|a, b| a.member.cmp(&b.member));
@@ -259,18 +275,19 @@ fn is_fair(seats: &[Seat], topics: &[Topic], assignor: &str) -> Graded {
             let right = next..next + topic.2 / count + more;
             next = right.end;
             let has = seat.has.get(&at).cloned().unwrap_or_default();
-            same(&format!("the range of {}", seat.member), has, right.collect())?;
+            same(&format!("range assignment of member {}", seat.member), has, right.collect())?;
         }
     }
     Ok(())
 }
 
-/// Those who want different topics have all of them, the others also share evenly.
+/// Checks that all partitions are assigned and, if all subscriptions are equal, that the assignment
+/// is balanced.
 fn is_shared_out(seats: &[Seat], topics: &[Topic], assignor: &str, is_mixed: bool) -> Graded {
     if is_mixed { is_whole(seats, topics) } else { is_fair(seats, topics, assignor) }
 }
 
-/// What each had and has.
+/// Returns the number of partitions that stayed with the same member.
 fn kept(before: &[Seat], after: &[Seat]) -> usize {
     let pairs = |seat: &Seat| -> BTreeSet<(usize, i32)> {
         seat.has.iter().flat_map(|(at, all)| all.iter().map(move |part| (*at, *part))).collect()
@@ -289,7 +306,8 @@ pub(super) fn topics_of(desk: &mut Desk<'_>, sizes: &[i32]) -> Graded<Vec<Topic>
     Ok(topics)
 }
 
-/// Members come, are refused, change their minds, are silent, and leave.
+/// Checks the lifecycle of a group: members join, are rejected, change their subscription, time out
+/// and leave.
 pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("consumers");
     let topics = topics_of(desk, &[5, 3])?;
@@ -307,10 +325,14 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     let before = seats.clone();
     seats.push(seat("m2", if mixed { &[1] } else { &[0, 1] }));
     let second = settle(desk, &mut seats, &topics)?;
-    same("the epoch after another has joined", second, first + 1)?;
+    same("group epoch after a second member joined", second, first + 1)?;
     is_shared_out(&seats, &topics, assignor, mixed)?;
     if assignor == "uniform" {
-        same("what the first one keeps", kept(&before, &seats), count(&seats[0]))?;
+        same(
+            "number of partitions that the first member retained",
+            kept(&before, &seats),
+            count(&seats[0]),
+        )?;
     }
     desk.may_reopen()?;
     is_described(desk, &seats, &topics, ("Stable", second, assignor))?;
@@ -319,12 +341,16 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     let third = settle(desk, &mut seats, &topics)?;
     if assignor == "uniform" {
         let others = seats[..2].iter().map(count).sum();
-        same("what the others keep", kept(&before, &seats), others)?;
+        same(
+            "number of partitions that the existing members retained",
+            kept(&before, &seats),
+            others,
+        )?;
     }
     is_shared_out(&seats, &topics, assignor, mixed)?;
     refusals(desk, &seats, &topics)?;
-    same("the epoch after refusals", settle(desk, &mut seats, &topics)?, third)?;
-    // Somebody wants less.
+    same("group epoch after rejected requests", settle(desk, &mut seats, &topics)?, third)?;
+    // One member subscribes to fewer topics.
     seats[0].topics = vec![0];
     let fewer = k::ConsumerGroupHeartbeatRequestData {
         subscribed_topic_names: Some(vec![text(&topics[0].0)]),
@@ -332,13 +358,13 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     };
     seats[0].tell(desk, &topics, fewer)?;
     let fourth = settle(desk, &mut seats, &topics)?;
-    same("the epoch after a subscription has changed", fourth, third + 1)?;
+    same("group epoch after a subscription change", fourth, third + 1)?;
     is_whole(&seats, &topics)?;
     is_described(desk, &seats, &topics, ("Stable", fourth, assignor))?;
     ends(desk, seats, &topics, (fourth, assignor))
 }
 
-/// What is refused, and changes nothing.
+/// Checks that invalid requests are rejected without changing the group.
 fn refusals(desk: &mut Desk<'_>, seats: &[Seat], topics: &[Topic]) -> Graded {
     let one = &seats[0];
     Seat { epoch: one.epoch + 1, ..one.clone() }.refused(desk, topics, 110)?;
@@ -358,7 +384,7 @@ fn refusals(desk: &mut Desk<'_>, seats: &[Seat], topics: &[Topic]) -> Graded {
     desk.code(2, delete_group(&one.group), 68)
 }
 
-/// One is silent, the others leave.
+/// The session of one member expires, and the others leave.
 fn ends(
     desk: &mut Desk<'_>,
     mut seats: Vec<Seat>,
@@ -368,18 +394,25 @@ fn ends(
     let as_listed =
         |state: &str| Some(("consumer".to_owned(), state.to_owned(), "consumer".to_owned()));
     let group = seats[0].group.clone();
-    same("a list", listed(desk, &group, "Stable", "consumer")?, as_listed("Stable"))?;
+    same(
+        "ListGroups with matching filters",
+        listed(desk, &group, "Stable", "consumer")?,
+        as_listed("Stable"),
+    )?;
     for _ in 0..4 {
         desk.rest(700)?;
         for seat in &mut seats[1..] {
-            holds("a session is not over", !seat.ask(desk, topics)?)?;
+            holds(
+                "epoch and assignment must not change before a session expires",
+                !seat.ask(desk, topics)?,
+            )?;
         }
     }
     desk.rest(250)?;
     seats[0].refused(desk, topics, 25)?;
     seats.remove(0);
     let next = settle(desk, &mut seats, topics)?;
-    same("the epoch after one was silent", next, epoch + 1)?;
+    same("group epoch after a session expired", next, epoch + 1)?;
     is_whole(&seats, topics)?;
     seats[0].leave(desk, -1)?;
     let gone = seats.remove(0);
@@ -390,13 +423,14 @@ fn ends(
     seats[0].leave(desk, -1)?;
     desk.may_reopen()?;
     is_described(desk, &seats, topics, ("Empty", next + 1, "uniform"))?;
-    same("a list", listed(desk, &group, "", "")?, as_listed("Empty"))?;
+    same("ListGroups after all members left", listed(desk, &group, "", "")?, as_listed("Empty"))?;
     desk.code(2, delete_group(&group), 0)?;
     desk.may_reopen()?;
-    same("a list", listed(desk, &group, "", "")?, None)
+    same("ListGroups after DeleteGroups", listed(desk, &group, "", "")?, None)
 }
 
-/// Static members keep their place while they are away, and patterns take in what comes.
+/// Checks that a static member keeps its assignment while it is away, and that a regex subscription
+/// picks up new topics.
 pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("patterns");
     let mut topics = topics_of(desk, &[2, 3])?;
@@ -410,7 +444,7 @@ pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
     let epoch = settle_patterns(desk, &mut seats, &topics, &[0, 1])?;
     desk.may_reopen()?;
     is_described(desk, &seats, &topics, ("Stable", epoch, "uniform"))?;
-    // Away for a while, and back as another process.
+    // The static member leaves temporarily and rejoins with a new member id.
     let taken = Seat { member: "m3".to_owned(), epoch: 0, has: Share::new(), ..seats[1].clone() };
     taken.refused(desk, &topics, 111)?;
     seats[1].leave(desk, -2)?;
@@ -418,10 +452,14 @@ pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
     desk.may_reopen()?;
     seats[1] = Seat { told: Share::new(), ..taken };
     seats[1].ask(desk, &topics)?;
-    same("a static member's return", (&seats[1].has, seats[1].epoch), (&had.has, had.epoch))?;
+    same(
+        "assignment and epoch after a static member rejoins",
+        (&seats[1].has, seats[1].epoch),
+        (&had.has, had.epoch),
+    )?;
     had.refused(desk, &topics, 82)?;
-    same("the epoch after a return", settle(desk, &mut seats, &topics)?, epoch)?;
-    // A topic that comes is found by those who look for it, after a while.
+    same("group epoch after a static member rejoins", settle(desk, &mut seats, &topics)?, epoch)?;
+    // A new topic is eventually matched by the regex subscription.
     let name = desk.name("topic-later");
     let id = create(desk, &name, 4, &[])?;
     topics.push((name, id, 4));
@@ -433,7 +471,7 @@ pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
     }
     let epoch = settle_patterns(desk, &mut seats, &topics, &[0, 1, 2])?;
     is_described(desk, &seats, &topics, ("Stable", epoch, "uniform"))?;
-    // A topic that grows is shared out anew.
+    // Adding partitions to a topic triggers a new assignment.
     let grown = k::create_partitions_request::CreatePartitionsTopic {
         name: text(&topics[0].0),
         count: 4,
@@ -444,10 +482,14 @@ pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
         timeout_ms: 5_000,
         ..Default::default()
     };
-    same("a topic grows", answer!(desk, 3, CreatePartitions(request)).results[0].error_code, 0)?;
+    same(
+        "error code of CreatePartitions",
+        request!(desk, 3, CreatePartitions(request)).results[0].error_code,
+        0,
+    )?;
     topics[0].2 = 4;
     settle_patterns(desk, &mut seats, &topics, &[0, 1, 2])?;
-    // Names instead of the pattern.
+    // The member switches from a regex to topic names.
     (seats[0].pattern, seats[0].topics) = (None, vec![1]);
     let named = k::ConsumerGroupHeartbeatRequestData {
         subscribed_topic_names: Some(vec![text(&topics[1].0)]),
@@ -460,7 +502,8 @@ pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
     is_described(desk, &seats, &topics, ("Stable", epoch, "uniform"))
 }
 
-/// As [`settle`], where the first one has a pattern that matches these topics.
+/// Like [`settle`], for a group whose first member has a regex that matches the topics in
+/// `matched`.
 fn settle_patterns(
     desk: &mut Desk<'_>,
     seats: &mut [Seat],

@@ -1,4 +1,5 @@
-//! The examiner's desk: asks the broker, waits for answers, and makes it die and come back.
+//! The harness for broker checks: sends requests, waits for responses, and crashes and restarts the
+//! broker.
 
 use kacrab_protocol::generated::ListTransactionsRequestData;
 use verdict_core::io::ConnId;
@@ -14,47 +15,47 @@ use crate::history::{ClientId, Event};
 use crate::world::World;
 use crate::world::queue::Happening;
 
-/// Asks for an answer of a kind: `answer!(desk, 9, JoinGroup(request))`.
-macro_rules! answer {
+/// Sends a request and returns the body of its response: `request!(harness, 9, JoinGroup(data))`.
+macro_rules! request {
     ($desk:expr, $version:expr, $api:ident($request:expr)) => {
         match $desk.ask($version, verdict_core::wire::Request::$api($request))? {
             verdict_core::wire::Response::$api(data) => data,
             other => {
                 return Err(crate::world::exams::Wrong(format!(
-                    "an answer of another kind: {other:?}"
+                    "unexpected response type: {other:?}"
                 )))
             }
         }
     };
 }
-pub(super) use answer;
+pub(super) use request;
 
-/// A request that was sent.
+/// A handle to a request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     conn: ConnId,
     corr: u32,
 }
 
-/// A desk.
+/// Drives the world on behalf of a conformance check.
 pub(super) struct Desk<'w> {
     world: &'w mut World,
     client: ClientId,
-    /// Connections over which nothing is asked.
+    /// Open connections without a request in flight.
     idle: Vec<ConnId>,
     next_corr: u32,
-    /// How many exams there were.
+    /// The number of checks started so far.
     exams: u32,
 }
 
-/// How long an answer takes at most, in the world's microseconds.
+/// The timeout for a response, a restart or a shutdown, in simulated microseconds.
 const PATIENCE_US: u64 = 60_000_000;
 
-/// What every client tries again: NOT_LEADER_OR_FOLLOWER, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE,
-/// NOT_COORDINATOR, CONCURRENT_TRANSACTIONS.
+/// The error codes that every client retries: NOT_LEADER_OR_FOLLOWER, COORDINATOR_LOAD_IN_PROGRESS,
+/// COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR and CONCURRENT_TRANSACTIONS.
 const AGAIN: [i16; 5] = [6, 14, 15, 16, 51];
 
-/// The first error code of an answer, 0 for none.
+/// Returns the first error code in a response, or 0 if there is none.
 fn code_of(response: &Response) -> i16 {
     let first = |mut codes: Vec<i16>| {
         codes.retain(|code| *code != 0);
@@ -93,13 +94,13 @@ impl<'w> Desk<'w> {
         Self { world, client, idle: Vec::new(), next_corr: 0, exams: 0 }
     }
 
-    /// The broker comes back with the settings of the exams.
+    /// Restarts the broker with the configuration for conformance checks.
     pub(super) fn open(&mut self) -> Graded {
         for (name, value) in SETTINGS {
             self.world.brokers[0].configure(name, value);
         }
         self.reopen(1)?;
-        // Whoever looks for a coordinator first has its topic created.
+        // The first FindCoordinator request of each key type creates the internal topic.
         for kind in [0, 1] {
             self.code(4, find_coordinator("x", kind), 0)?;
         }
@@ -108,52 +109,54 @@ impl<'w> Desk<'w> {
 
     pub(super) fn begin(&mut self, name: &str) {
         self.exams += 1;
-        self.world.env.say(self.client, || format!("exam: {name}"));
+        self.world.env.say(self.client, || format!("conformance check: {name}"));
     }
 
-    /// A name that nothing else has.
+    /// Returns a name that is unique to the current check.
     pub(super) fn name(&self, what: &str) -> String {
         format!("x{}-{what}", self.exams)
     }
 
-    /// A number below `n`, drawn for this run.
+    /// Returns a random number below `n`.
     pub(super) fn pick(&mut self, n: u32) -> u32 {
         self.world.env.choices.below(Label::Exam, n)
     }
 
-    /// The wall clock of the broker, in ms.
+    /// Returns the broker's wall-clock time in ms.
     pub(super) fn wall_ms(&self) -> i64 {
         self.world.brokers[0].wall_ms(&self.world.env)
     }
 
-    /// The broker dies, and is back after so many ms.
+    /// Crashes the broker, restarts it after `down_ms`, and waits until it is ready.
     pub(super) fn reopen(&mut self, down_ms: u64) -> Graded {
         self.idle.clear();
         self.world.brokers[0].crash(&mut self.world.env, down_ms * 1_000);
         let until_us = self.world.env.now_us + down_ms * 1_000 + PATIENCE_US;
         while !self.world.brokers[0].ready {
-            self.step(until_us, "the broker does not come back")?;
+            self.step(until_us, "timed out waiting for the broker to restart")?;
         }
         self.has_read()
     }
 
-    /// Waits until the coordinator of groups has read its log: heartbeats are answered before.
+    /// Waits until the group coordinator has loaded its log. It responds to heartbeats even before
+    /// that.
     fn has_read(&mut self) -> Graded {
         self.code(5, Request::ListGroups(Default::default()), 0)
     }
 
-    /// The same, in every second run.
+    /// Crashes and restarts the broker in half of the runs.
     pub(super) fn may_reopen(&mut self) -> Graded {
         if self.pick(2) == 1 { self.reopen(10) } else { Ok(()) }
     }
 
-    /// The wall clock goes on by so many ms at once, while the broker serves.
+    /// Advances the wall clock of the running broker by `by_ms`.
     pub(super) fn set_clock(&mut self, by_ms: u64) {
         let World { env, brokers, .. } = &mut *self.world;
         brokers[0].jump(env, by_ms as i64);
     }
 
-    /// In one run of four the broker dies, and in another one it is stopped, and its logs move to another disk by way of Apache Kafka's.
+    /// In one run in four, crashes and restarts the broker. In another one in four, shuts it down
+    /// and migrates its logs to a new disk through Apache Kafka's format.
     pub(super) fn may_move(&mut self) -> Graded {
         match self.pick(4) {
             3 => self.move_house(),
@@ -162,7 +165,7 @@ impl<'w> Desk<'w> {
         }
     }
 
-    /// The broker is stopped, and its files are looked at, unless somebody has damaged them.
+    /// Shuts the broker down and verifies its files, unless a fault has damaged them.
     pub(super) fn close(&mut self) -> Graded {
         let mut events = self.world.env.history.entries.iter().map(|entry| &entry.event);
         if events.any(|event| matches!(event, Event::Damaged { .. })) {
@@ -175,12 +178,12 @@ impl<'w> Desk<'w> {
         super::operator::reads_of_groups(self, disk, figures)
     }
 
-    /// What an operator is shown now.
+    /// Returns the broker's current metrics.
     pub(super) fn figures(&self) -> Figures {
         self.world.brokers[0].node.as_ref().map(|node| node.view().figures()).unwrap_or_default()
     }
 
-    /// Does something for whose first write, one time in three, the disk has no room.
+    /// Runs `work`. In one run in three, its first journal write fails with a disk-full error.
     pub(super) fn may_fail_a_write<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         self.world.brokers[0].fails_next_turn = self.pick(3) == 2;
         let result = work(self);
@@ -188,7 +191,7 @@ impl<'w> Desk<'w> {
         result
     }
 
-    /// The broker is stopped, and comes back with all producer epochs near their end.
+    /// Shuts the broker down and restarts it with all producer epochs near exhaustion.
     pub(super) fn age_epochs(&mut self) -> Graded {
         self.stop()?;
         let World { env, brokers, .. } = &mut *self.world;
@@ -202,7 +205,7 @@ impl<'w> Desk<'w> {
         brokers[0].stop(env);
         let until_us = env.now_us + PATIENCE_US;
         while self.world.brokers[0].node.is_some() {
-            self.step(until_us, "the broker does not stop")?;
+            self.step(until_us, "timed out waiting for the broker to shut down")?;
         }
         Ok(())
     }
@@ -211,30 +214,33 @@ impl<'w> Desk<'w> {
         self.stop()?;
         let until_us = self.world.env.now_us + PATIENCE_US;
         let way = [Way::Clean, Way::Torn, Way::Fetched][self.pick(3) as usize];
-        self.world.env.say(self.client, || format!("moves the logs: {way:?}"));
+        self.world.env.say(self.client, || format!("migrates the logs to a new disk: {way:?}"));
         let (moved, told) = self.world.brokers[0].disk.moved(way).map_err(Wrong)?;
         self.world.brokers[0].disk = moved;
         while !self.world.brokers[0].ready {
-            self.step(until_us, "the broker does not come back from its new disk")?;
+            self.step(
+                until_us,
+                "timed out waiting for the broker to start from the migrated disk",
+            )?;
         }
         self.has_read()?;
         self.is_told(&told)
     }
 
-    /// What was said of the transactional ids is what there is.
+    /// Checks the import's transaction summary against ListTransactions.
     fn is_told(&mut self, told: &TxnSummary) -> Graded {
         let every = ListTransactionsRequestData { duration_filter: -1, ..Default::default() };
-        let listed = answer!(self, 2, ListTransactions(every)).transaction_states;
+        let listed = request!(self, 2, ListTransactions(every)).transaction_states;
         let is_open = |state: &str| state == "Ongoing" || state.starts_with("Prepare");
         let open = listed.iter().filter(|one| is_open(one.transaction_state.as_str())).count();
         let right = match listed.len() {
             0 => String::new(),
             ids => format!("{ids} transactional ids, {open} with an open transaction\n"),
         };
-        same("transactions that moved", told.to_string(), right)
+        same("transaction summary of the import", told.to_string(), right)
     }
 
-    /// Time passes.
+    /// Advances the simulated time by `ms`.
     pub(super) fn rest(&mut self, ms: u64) -> Graded {
         let until_us = self.world.env.now_us + ms * 1_000;
         self.world.env.queue.push(until_us, Happening::Wake { client: self.client });
@@ -248,10 +254,14 @@ impl<'w> Desk<'w> {
         if self.world.env.now_us > until_us {
             return Err(Wrong(why.to_owned()));
         }
-        if self.world.step() { Ok(()) } else { Err(Wrong("nothing happens any more".to_owned())) }
+        if self.world.step() {
+            Ok(())
+        } else {
+            Err(Wrong("the simulation ended while the check was waiting".to_owned()))
+        }
     }
 
-    /// Sends a request, over a connection on which nothing else is asked.
+    /// Sends a request on a connection that has no other request in flight.
     pub(super) fn send(&mut self, version: i16, request: Request) -> Sent {
         let env = &mut self.world.env;
         let conn = self.idle.pop().unwrap_or_else(|| env.connect(self.client, 0));
@@ -261,7 +271,7 @@ impl<'w> Desk<'w> {
         Sent { conn, corr }
     }
 
-    /// Whether a request is answered by now.
+    /// Takes the response to a request, if it has arrived.
     pub(super) fn is_answered(&mut self, sent: Sent) -> Option<Response> {
         let Client::Examiner(letters) = &mut self.world.clients[usize::from(self.client)] else {
             return None;
@@ -273,18 +283,18 @@ impl<'w> Desk<'w> {
         Some(response)
     }
 
-    /// Waits for the answer.
+    /// Waits for the response to a request.
     pub(super) fn wait(&mut self, sent: Sent) -> Graded<Response> {
         let until_us = self.world.env.now_us + PATIENCE_US;
         loop {
             if let Some(response) = self.is_answered(sent) {
                 return Ok(response);
             }
-            self.step(until_us, "an answer does not come")?;
+            self.step(until_us, "timed out waiting for a response")?;
         }
     }
 
-    /// Asks and waits, and asks again as every client does.
+    /// Sends a request and waits for the response, retrying on retriable errors as a client would.
     pub(super) fn ask(&mut self, version: i16, request: Request) -> Graded<Response> {
         for _ in 0..500 {
             let sent = self.send(version, request.clone());
@@ -294,28 +304,30 @@ impl<'w> Desk<'w> {
             }
             self.rest(20)?;
         }
-        Err(Wrong(format!("{request:?} is put off for ever")))
+        Err(Wrong(format!(
+            "request still fails with a retriable error after 500 attempts: {request:?}"
+        )))
     }
 
-    /// Asks, and wants this code.
+    /// Sends a request and expects the given error code.
     pub(super) fn code(&mut self, version: i16, request: Request, right: i16) -> Graded {
         let response = self.ask(version, request.clone())?;
         if code_of(&response) == right {
             return Ok(());
         }
-        Err(Wrong(brief(&format!("{right} is the code, not {response:?}, for {request:?}"))))
+        Err(Wrong(brief(&format!("expected error code {right}, got {response:?} for {request:?}"))))
     }
 }
 
-/// What is told has to be what is right.
+/// Fails the check unless the actual value equals the expected one.
 pub(super) fn same<T: PartialEq + core::fmt::Debug>(what: &str, told: T, right: T) -> Graded {
     if told == right {
         return Ok(());
     }
-    Err(Wrong(brief(&format!("{what}: {right:?} is right, not {told:?}"))))
+    Err(Wrong(brief(&format!("{what}: expected {right:?}, got {told:?}"))))
 }
 
-/// Without what says nothing in a message's fields.
+/// Removes uninformative fields and wrappers from the debug output of a message.
 fn brief(text: &str) -> String {
     let text =
         text.replace(", _unknown_tagged_fields: []", "").replace(", throttle_time_ms: 0", "");
@@ -327,7 +339,7 @@ fn brief(text: &str) -> String {
     brief
 }
 
-/// What has to hold.
+/// Fails the check with the given message unless the condition holds.
 pub(super) fn holds(what: &str, holds: bool) -> Graded {
     if holds { Ok(()) } else { Err(Wrong(what.to_owned())) }
 }

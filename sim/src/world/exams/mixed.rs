@@ -1,4 +1,4 @@
-//! A classic group of consumers that a member with the new protocol joins, and leaves again.
+//! Group protocol migration: a KIP-848 member joins a classic consumer group and leaves it again.
 
 pub(super) mod statics;
 
@@ -8,7 +8,7 @@ use verdict_core::wire::Request;
 
 use super::classic::{self, listed};
 use super::consumers::{self, Topic, topics_of};
-use super::desk::{answer, same};
+use super::desk::{request, same};
 use super::say::text;
 use super::{Desk, Graded, Wrong};
 
@@ -22,7 +22,7 @@ fn put(out: &mut BytesMut, topic: &str, partitions: &[i32]) {
     partitions.iter().for_each(|partition| out.put_i32(*partition));
 }
 
-/// What a consumer says when it joins: `ConsumerProtocolSubscription`, from version 1 on.
+/// Encodes a `ConsumerProtocolSubscription` of version 1 or later.
 fn subscription(version: i16, topic: &str, has: &[i32], generation: i32) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
@@ -41,7 +41,7 @@ fn subscription(version: i16, topic: &str, has: &[i32], generation: i32) -> Byte
     out.freeze()
 }
 
-/// What a leader gives: `ConsumerProtocolAssignment`.
+/// Encodes a `ConsumerProtocolAssignment`.
 fn assignment(version: i16, topic: &str, partitions: &[i32]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
@@ -54,7 +54,7 @@ fn assignment(version: i16, topic: &str, partitions: &[i32]) -> Bytes {
     out.freeze()
 }
 
-/// The member of old.
+/// A consumer that uses the classic protocol.
 struct Old {
     seat: classic::Seat,
     version: i16,
@@ -62,21 +62,29 @@ struct Old {
 }
 
 impl Old {
-    /// Joins, saying what it has.
+    /// Joins the group and reports the owned partitions.
     fn join(&mut self, desk: &mut Desk<'_>, has: &[i32]) -> Graded<k::JoinGroupResponseData> {
         let said = subscription(self.version, &self.topic, has, self.seat.generation);
         self.seat.protocols[0].1 = said;
-        let told = answer!(desk, 9, JoinGroup(self.seat.join()));
-        same("a join of old", (told.error_code, told.member_id.as_str()), (0, &*self.seat.member))?;
+        let told = request!(desk, 9, JoinGroup(self.seat.join()));
+        same(
+            "error code and member id of the classic member's JoinGroup",
+            (told.error_code, told.member_id.as_str()),
+            (0, &*self.seat.member),
+        )?;
         self.seat.generation = told.generation_id;
         Ok(told)
     }
 
-    /// What it is given.
+    /// Sends SyncGroup and expects the given partitions.
     fn is_given(&self, desk: &mut Desk<'_>, right: &[i32]) -> Graded {
-        let told = answer!(desk, 5, SyncGroup(self.seat.sync(&[])));
+        let told = request!(desk, 5, SyncGroup(self.seat.sync(&[])));
         let right = (0, assignment(self.version, &self.topic, right));
-        same("a share of old", (told.error_code, told.assignment), right)
+        same(
+            "error code and assignment of the classic member's SyncGroup",
+            (told.error_code, told.assignment),
+            right,
+        )
     }
 
     fn beats(&self, desk: &mut Desk<'_>, right: i16) -> Graded {
@@ -84,16 +92,19 @@ impl Old {
     }
 }
 
-/// A member's type, epoch and rack, and how many partitions it has.
+/// A member's type, epoch, rack and number of assigned partitions.
 type Described = (i8, i32, Option<String>, usize);
 
-/// How each member is described.
+/// Returns the members as reported by ConsumerGroupDescribe.
 fn members(desk: &mut Desk<'_>, group: &str) -> Graded<Vec<Described>> {
     let group_ids = vec![text(group)];
     let request = k::ConsumerGroupDescribeRequestData { group_ids, ..Default::default() };
-    let mut told = answer!(desk, 1, ConsumerGroupDescribe(request));
-    let told = told.groups.pop().ok_or_else(|| Wrong("no group is described".to_owned()))?;
-    same("a group of both", told.error_code, 0)?;
+    let mut told = request!(desk, 1, ConsumerGroupDescribe(request));
+    let told = told
+        .groups
+        .pop()
+        .ok_or_else(|| Wrong("ConsumerGroupDescribe response contains no group".to_owned()))?;
+    same("error code of ConsumerGroupDescribe for a mixed group", told.error_code, 0)?;
     let about = told.members.iter().map(|member| {
         let share = &member.assignment.topic_partitions;
         let rack = member.rack_id.as_ref().map(|rack| rack.as_str().to_owned());
@@ -118,41 +129,53 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     old.join(desk, &[])?;
     let all: Vec<i32> = (0..PARTITIONS).collect();
     let given = (old.seat.member.clone(), assignment(version, &old.topic, &all));
-    let told = answer!(desk, 5, SyncGroup(old.seat.sync(&[given])));
-    same("the first share", told.error_code, 0)?;
+    let told = request!(desk, 5, SyncGroup(old.seat.sync(&[given])));
+    same("error code of the first SyncGroup", told.error_code, 0)?;
     let as_listed =
         |kind: &str| Some(("consumer".to_owned(), "Stable".to_owned(), kind.to_owned()));
-    same("a list", listed(desk, &group, "", "")?, as_listed("classic"))?;
+    same("ListGroups before the upgrade", listed(desk, &group, "", "")?, as_listed("classic"))?;
     desk.may_reopen()?;
     let mut new = consumers::Seat::new(&group, "new", &[0]);
     new.ask(desk, &topics)?;
-    same("what is free", new.has.len(), 0)?;
+    same(
+        "topics assigned to the new member before the classic member revokes any",
+        new.has.len(),
+        0,
+    )?;
     old.beats(desk, 27)?;
     goes_on(desk, &mut old, &mut new, &topics, &all)?;
     let rack = (version >= 3).then(|| "here".to_owned());
     let epoch = new.epoch;
-    same("both members", members(desk, &group)?, vec![(0, epoch, rack, 2), (1, epoch, None, 2)])?;
-    same("a list", listed(desk, &group, "", "Consumer")?, as_listed("consumer"))?;
+    same(
+        "members of the mixed group",
+        members(desk, &group)?,
+        vec![(0, epoch, rack, 2), (1, epoch, None, 2)],
+    )?;
+    same(
+        "ListGroups after the upgrade",
+        listed(desk, &group, "", "Consumer")?,
+        as_listed("consumer"),
+    )?;
     desk.may_reopen()?;
     old.beats(desk, 0)?;
-    // Nobody is left who speaks the new protocol.
+    // The last member with the consumer protocol leaves, which downgrades the group.
     new.leave(desk, -1)?;
     desk.may_reopen()?;
-    old.beats(desk, 27).map_err(|Wrong(what)| Wrong(format!("after the downgrade, {what}")))?;
+    old.beats(desk, 27).map_err(|Wrong(what)| Wrong(format!("after the downgrade: {what}")))?;
     let before = old.seat.generation;
     let told = old.join(desk, &[0, 1])?;
-    same("who leads", told.leader.as_str(), &*old.seat.member)?;
-    same("the generation after that", told.generation_id, before + 1)?;
+    same("group leader after the downgrade", told.leader.as_str(), &*old.seat.member)?;
+    same("generation after the downgrade", told.generation_id, before + 1)?;
     let given = (old.seat.member.clone(), assignment(version, &old.topic, &all));
-    let told = answer!(desk, 5, SyncGroup(old.seat.sync(&[given])));
-    same("the last share", told.assignment, assignment(version, &old.topic, &all))?;
-    same("a list", listed(desk, &group, "", "")?, as_listed("classic"))?;
+    let told = request!(desk, 5, SyncGroup(old.seat.sync(&[given])));
+    same("assignment after the downgrade", told.assignment, assignment(version, &old.topic, &all))?;
+    same("ListGroups after the downgrade", listed(desk, &group, "", "")?, as_listed("classic"))?;
     desk.code(5, Request::LeaveGroup(old.seat.leave()), 0)?;
     joins_later(desk, topics, version)
 }
 
-/// A member of old comes to one that has everything: it is to join again when its share is free, and
-/// not before.
+/// A classic member joins a group whose only member owns all partitions. It must rejoin
+/// once its partitions have been revoked, and not earlier.
 fn joins_later(desk: &mut Desk<'_>, topics: Vec<Topic>, version: i16) -> Graded {
     let group = desk.name("mixed-later");
     let mut new = consumers::Seat::new(&group, "new", &[0]);
@@ -173,12 +196,13 @@ fn joins_later(desk: &mut Desk<'_>, topics: Vec<Topic>, version: i16) -> Graded 
     old.beats(desk, 27)?;
     old.join(desk, &[])?;
     let half: Vec<i32> = (0..PARTITIONS).filter(|part| !new.has[&0].contains(part)).collect();
-    same("half of all", half.len(), 2)?;
+    same("number of partitions revoked for the classic member", half.len(), 2)?;
     old.is_given(desk, &half)?;
     old.beats(desk, 0)
 }
 
-/// The member of old is told to let go of half, and says so; the other one gets that.
+/// The classic member revokes half of its partitions and acknowledges it. The new member then
+/// receives them.
 fn goes_on(
     desk: &mut Desk<'_>,
     old: &mut Old,
@@ -187,11 +211,13 @@ fn goes_on(
     all: &[i32],
 ) -> Graded {
     old.join(desk, all)?;
-    let told = answer!(desk, 5, SyncGroup(old.seat.sync(&[])));
+    let told = request!(desk, 5, SyncGroup(old.seat.sync(&[])));
     let half = [&all[..2], &all[2..]]
         .into_iter()
         .find(|half| told.assignment == assignment(old.version, &old.topic, half));
-    let half = half.ok_or_else(|| Wrong(format!("it is to keep half, not {told:?}")))?;
+    let half = half.ok_or_else(|| {
+        Wrong(format!("expected the classic member to keep half of the partitions, got {told:?}"))
+    })?;
     old.beats(desk, 27)?;
     old.join(desk, half)?;
     old.is_given(desk, half)?;
@@ -200,6 +226,10 @@ fn goes_on(
         new.ask(desk, topics)?;
     }
     let rest = all.iter().filter(|partition| !half.contains(partition)).copied().collect();
-    same("the other half", new.has.get(&0), Some(&rest))?;
-    same("one epoch", new.epoch, old.seat.generation)
+    same("partitions of the new member", new.has.get(&0), Some(&rest))?;
+    same(
+        "epoch of the new member, which must equal the classic member's generation",
+        new.epoch,
+        old.seat.generation,
+    )
 }

@@ -1,13 +1,14 @@
-//! Exams: questions that have one right answer, asked when all else is over.
+//! Conformance checks: scripted requests with exactly one correct response, run at the end of a
+//! world.
 //!
-//! The examiner is alone: nobody else knows its topics, groups and transactional ids, no fault
-//! strikes, and it asks one thing after the other. So what Apache Kafka answers is known to the
-//! letter, and is written down here, beside the question. What there is of faults is what a broker
-//! has to live with on any day: it dies between two questions, days pass until it is back, and it
-//! comes back with other settings. Its logs, coordinators and checkpoints are those that the world
-//! has left behind. In the end it is stopped, and its [`files`] are read.
+//! The conformance client runs in isolation. No other client uses its topics, groups or
+//! transactional ids, no random faults are injected, and its requests are sequential. Apache
+//! Kafka's response is therefore known exactly, and is written next to each request. The only
+//! faults are routine ones: the broker crashes between two requests, stays down for days, or
+//! restarts with a different configuration. Its logs, coordinators and checkpoints are the ones
+//! that the run left behind. At the end the broker is shut down and its [`files`] are verified.
 //!
-//! Other exams need no broker: those of the [`storage`] alone, and of [`imports`].
+//! The checks of the [`storage`] engine and of [`imports`] do not need a broker.
 
 mod classic;
 mod consumers;
@@ -31,60 +32,60 @@ use crate::history::{ClientId, Event};
 
 use self::desk::Desk;
 
-/// What was told and is not right, in words.
+/// The description of a failed check.
 #[derive(Clone, Debug)]
 pub(super) struct Wrong(String);
 
-/// An exam ends with the first wrong answer.
+/// The result of a check, which stops at the first failure.
 type Graded<T = ()> = Result<T, Wrong>;
 
-/// An exam.
+/// A conformance check that runs against the broker.
 type Exam = fn(&mut Desk<'_>) -> Graded;
 
-/// All exams. One that comes later is added at the end, so that recorded runs keep theirs.
+/// All broker checks. Append new ones at the end, because recorded runs refer to them by index.
 const EXAMS: [(&str, Exam); 21] = [
-    ("the life of a classic group", classic::life),
-    ("static members", classic::statics),
-    ("the life of a consumer group", consumers::life),
-    ("patterns and static consumers", consumers::patterns),
-    ("offsets of groups", offsets::life),
-    ("transactions", transactions::life),
-    ("ids and producers that nobody uses", transactions::idle),
-    ("reading a log", logs::reading),
-    ("what a log keeps", logs::keeping),
-    ("both protocols in one group", mixed::life),
-    ("settings that change under way", settings::life),
-    ("offsets of consumers", offsets::of_consumers),
-    ("a log of a name that was there before", logs::again),
-    ("members that come and go", consumers::churn::life),
-    ("single heartbeats", consumers::beats::life),
-    ("when patterns are matched", consumers::beats::patterns),
-    ("the rounds of a classic group", classic::rounds::life),
-    ("static members that change their protocol", mixed::statics::life),
-    ("records that are refused", records::refused),
-    ("when a log is cleaned", records::cleaned),
-    ("the last epochs of an id", transactions::epochs::life),
+    ("classic group lifecycle", classic::life),
+    ("classic group static membership", classic::statics),
+    ("consumer group lifecycle", consumers::life),
+    ("consumer group regex subscriptions and static membership", consumers::patterns),
+    ("committed offset lifecycle", offsets::life),
+    ("transaction lifecycle", transactions::life),
+    ("producer id and transactional id expiration", transactions::idle),
+    ("Fetch and ListOffsets", logs::reading),
+    ("DeleteRecords and retention", logs::keeping),
+    ("group protocol migration", mixed::life),
+    ("dynamic topic and group configuration", settings::life),
+    ("consumer group offset commits", offsets::of_consumers),
+    ("producer sequences in a recreated topic", logs::again),
+    ("consumer group membership churn", consumers::churn::life),
+    ("consumer group heartbeat handling", consumers::beats::life),
+    ("regex subscription refresh", consumers::beats::patterns),
+    ("classic group rebalances", classic::rounds::life),
+    ("group protocol migration of static members", mixed::statics::life),
+    ("record validation", records::refused),
+    ("log compaction scheduling", records::cleaned),
+    ("producer epoch exhaustion", transactions::epochs::life),
 ];
 
-/// The exams from this one on are short: one of them follows one of the others.
+/// The index of the first short check. A world runs one long check followed by one short check.
 const FIRST_SHORT: u32 = 13;
 
-/// An exam of a part of the core, which needs no broker.
+/// A check of one component of the core, which needs no broker.
 type Drill = fn(&mut Env) -> Graded;
 
-/// The number of the first of those.
+/// The number of the first component check.
 const FIRST_DRILL: u32 = 1_000;
 
-/// All of those, and how many lots each has in the draw.
+/// All component checks, with their weights for random selection.
 const DRILLS: [(&str, Drill, usize); 5] = [
-    ("a store on good days", storage::good_days, 5),
-    ("a store on bad days", storage::bad_days, 3),
-    ("a store without checkpoints", storage::without_checkpoints, 3),
-    ("a journal that loses frames", storage::lost_frames, 1),
-    ("a log of Apache Kafka's", imports::life, 4),
+    ("storage model without faults", storage::good_days, 5),
+    ("storage model with faults", storage::bad_days, 3),
+    ("storage recovery without checkpoints", storage::without_checkpoints, 3),
+    ("storage recovery with lost journal frames", storage::lost_frames, 1),
+    ("import of an Apache Kafka log", imports::life, 4),
 ];
 
-/// Settings that the broker has during exams: limits that are met soon, and days that count.
+/// The broker's configuration during checks: low limits, and expiration times of up to a day.
 pub(super) const SETTINGS: [(&str, &str); 22] = [
     ("group.initial.rebalance.delay.ms", "200"),
     ("group.min.session.timeout.ms", "300"),
@@ -104,18 +105,19 @@ pub(super) const SETTINGS: [(&str, &str); 22] = [
     ("transaction.remove.expired.transaction.cleanup.interval.ms", "600"),
     ("producer.id.expiration.ms", "43200000"),
     ("producer.id.expiration.check.interval.ms", "600"),
-    // Room for the largest batch of tombstones, which a journal that may be set always has.
+    // Large enough for the largest batch of tombstones, as is every journal size that a real
+    // configuration allows.
     ("sim.journal.bytes", "65536"),
     ("log.cleaner.backoff.ms", "600"),
     ("log.initial.task.delay.ms", "300"),
     ("log.retention.check.interval.ms", "600"),
 ];
 
-/// An hour, in ms.
+/// One hour in ms.
 const HOUR_MS: u64 = 3_600_000;
 
 impl World {
-    /// Holds the exams of this world, if it has any and came to its end.
+    /// Runs the conformance checks of this world, if it has any and the run completed.
     pub(super) fn examine(&mut self) {
         let examiner = self.clients.iter().enumerate().find_map(|(at, client)| match client {
             Client::Examiner(examiner) => Some((at as ClientId, examiner.exams().to_vec())),
@@ -126,10 +128,11 @@ impl World {
             return;
         }
         self.enter(Phase::Examine);
-        // What happens to a disk that nobody looks after is over.
+        // Stop damaging the disk on restarts.
         self.env.holes_rot = 0;
         self.env.epochs_to_age = false;
-        // The others are not judged by what comes days later.
+        // Drop the other clients' messages, so that the oracles do not check responses that arrive
+        // days later.
         self.env.forget_what_is_under_way();
         let (drills, exams): (Vec<u32>, _) = exams.iter().partition(|exam| **exam >= FIRST_DRILL);
         let graded = self.hold(client, &exams).and_then(|()| self.drill(client, &drills));
@@ -156,15 +159,15 @@ impl World {
     fn drill(&mut self, client: ClientId, drills: &[u32]) -> Graded {
         drills.iter().try_for_each(|drill| {
             let (name, drill, _) = DRILLS[(drill - FIRST_DRILL) as usize % DRILLS.len()];
-            self.env.say(client, || format!("exam: {name}"));
+            self.env.say(client, || format!("conformance check: {name}"));
             crate::marks::aside(|| drill(&mut self.env))
                 .map_err(|Wrong(what)| Wrong(format!("{name}: {what}")))
         })
     }
 }
 
-/// The exam of a world. Three in eight ask their broker, where it `may_be_asked`; nearly all others
-/// have one that needs none.
+/// Chooses the checks of a world. Three in eight worlds run broker checks, if `may_be_asked` allows
+/// it. Almost all others run a component check.
 pub(super) fn draw(choices: &mut impl Choices, may_be_asked: bool) -> Option<Examiner> {
     if may_be_asked && choices.below(Label::Exam, 8) >= 5 {
         let long = choices.below(Label::Exam, FIRST_SHORT);
@@ -187,7 +190,7 @@ mod tests {
     use crate::world::{Plan, base_properties};
 
     #[test]
-    fn every_exam_is_passed_in_a_quiet_world() {
+    fn all_checks_pass_in_a_world_without_faults() {
         let mut failures = Vec::new();
         for exam in (0..EXAMS.len() as u32).chain((FIRST_DRILL..).take(DRILLS.len())) {
             for seed in 0..6 {

@@ -1,5 +1,5 @@
-//! Committed offsets: what was committed last is there, with all that was said of it, until somebody
-//! deletes it, its topic goes, or it is too old.
+//! Committed offsets: the last commit is returned with all its fields until it is deleted, its
+//! topic is deleted, or it expires.
 
 use kacrab_protocol::generated as k;
 use verdict_core::types::TopicId;
@@ -9,12 +9,12 @@ use verdict_core::wire::{
 
 use super::classic::listed;
 use super::consumers::{Seat, settle, topics_of};
-use super::desk::{answer, same};
+use super::desk::{request, same};
 use super::say::{create, delete, text};
 use super::transactions::{End, Owner};
 use super::{Desk, Graded, HOUR_MS, Wrong};
 
-/// An offset with what was said of it.
+/// A committed offset with its leader epoch and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Kept {
     topic: String,
@@ -29,12 +29,13 @@ fn kept(topic: &str, partition: i32, offset: i64, metadata: &str) -> Kept {
     Kept { topic, partition, offset, leader_epoch: offset as i32 % 3, metadata }
 }
 
-/// `retention_ms`: how long they are to be kept, -1 for as long as the broker does.
+/// Builds an OffsetCommit request without a member id. A `retention_ms` of -1 selects the broker's
+/// retention.
 fn commit(group: &str, all: &[&Kept], retention_ms: i64) -> Request {
     as_member((group, "", -1), all, retention_ms)
 }
 
-/// The same, as a member in its epoch or generation.
+/// Builds an OffsetCommit request from a member with its epoch or generation.
 fn as_member(
     (group, member, epoch): (&str, &str, i32),
     all: &[&Kept],
@@ -61,7 +62,7 @@ fn as_member(
     })
 }
 
-/// All offsets of a group, in order; or the code of one that cannot be told yet.
+/// Fetches all offsets of a group in sorted order, or the first error code in the response.
 pub(super) fn all_of(
     desk: &mut Desk<'_>,
     group: &str,
@@ -70,7 +71,7 @@ pub(super) fn all_of(
     asked_by(desk, (group, None, -1), stable)
 }
 
-/// The same, as a member asks.
+/// Like [`all_of`], with a member id and epoch.
 fn asked_by(
     desk: &mut Desk<'_>,
     (group, member, epoch): (&str, Option<&str>, i32),
@@ -88,8 +89,11 @@ fn asked_by(
         require_stable: stable,
         ..Default::default()
     };
-    let mut told = answer!(desk, 9, OffsetFetch(request));
-    let told = told.groups.pop().ok_or_else(|| Wrong("no group is told".to_owned()))?;
+    let mut told = request!(desk, 9, OffsetFetch(request));
+    let told = told
+        .groups
+        .pop()
+        .ok_or_else(|| Wrong("OffsetFetch response contains no group".to_owned()))?;
     if told.error_code != 0 {
         return Ok(Err(told.error_code));
     }
@@ -115,10 +119,11 @@ fn asked_by(
 fn has(desk: &mut Desk<'_>, group: &str, right: &[&Kept]) -> Graded {
     let right = right.iter().map(|one| (*one).clone()).collect();
     let told = all_of(desk, group, true)?;
-    same("all offsets of a group", told, Ok(right))
+    same("committed offsets of the group", told, Ok(right))
 }
 
-/// Offsets come, are put over, staged, deleted, and grow old.
+/// Checks the lifecycle of offsets: commit, overwrite, transactional commit, deletion and
+/// expiration.
 pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     let (group, other) = (desk.name("offsets"), desk.name("more-offsets"));
     let (a, b) = (desk.name("a"), desk.name("b"));
@@ -136,11 +141,11 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     has(desk, &other, &[])?;
     super::operator::sees_what_clients_do(desk)?;
     let as_listed = Some((String::new(), "Empty".to_owned(), "classic".to_owned()));
-    same("a list", listed(desk, &group, "", "")?, as_listed)?;
+    same("ListGroups for a group with only offsets", listed(desk, &group, "", "")?, as_listed)?;
     let a0 = staged(desk, &group, a0, &[&a1, &most, &b0])?;
     desk.code(0, deletion("nowhere", &a, 2), 69)?;
     desk.code(0, deletion(&group, &a, 2), 0)?;
-    // Who names a generation says that there are members.
+    // A commit with a generation requires an existing group.
     desk.code(8, as_member(("nowhere", "nobody", 3), &[&a0], -1), 22)?;
     desk.code(9, as_member(("nowhere", "nobody", 3), &[&a0], -1), 69)?;
     desk.may_reopen()?;
@@ -152,10 +157,14 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     desk.rest(1_500)?;
     desk.may_reopen()?;
     has(desk, &other, &[])?;
-    same("a list", listed(desk, &other, "", "")?, None)
+    same(
+        "ListGroups after the group's last offset was deleted",
+        listed(desk, &other, "", "")?,
+        None,
+    )
 }
 
-/// Deletes an offset.
+/// Builds an OffsetDelete request.
 pub(super) fn deletion(group: &str, topic: &str, partition: i32) -> Request {
     let partition = k::offset_delete_request::OffsetDeleteRequestPartition {
         partition_index: partition,
@@ -170,8 +179,8 @@ pub(super) fn deletion(group: &str, topic: &str, partition: i32) -> Request {
     Request::OffsetDelete(k::OffsetDeleteRequestData { group_id, topics, ..Default::default() })
 }
 
-/// An offset in a transaction is not there before its end, and hides the one before it from who
-/// wants what is stable.
+/// Checks that a pending transactional offset is invisible until the transaction ends, and that
+/// OffsetFetch with `require_stable` fails until then.
 fn staged(desk: &mut Desk<'_>, group: &str, before: Kept, others: &[&Kept]) -> Graded<Kept> {
     let id = desk.name("offsets-owner");
     let owner = Owner::new(desk, &id, 60_000)?;
@@ -206,24 +215,38 @@ fn staged(desk: &mut Desk<'_>, group: &str, before: Kept, others: &[&Kept]) -> G
     };
     desk.code(3, Request::TxnOffsetCommit(request), 0)?;
     desk.may_move()?;
-    same("what is staged", all_of(desk, group, true)?, Err(88))?;
+    same(
+        "OffsetFetch with require_stable while an offset is pending",
+        all_of(desk, group, true)?,
+        Err(88),
+    )?;
     let all = |first: &Kept| -> Vec<Kept> {
         core::iter::once(first).chain(others.iter().copied()).cloned().collect()
     };
-    same("what was before it", all_of(desk, group, false)?, Ok(all(&before)))?;
+    same(
+        "OffsetFetch without require_stable while an offset is pending",
+        all_of(desk, group, false)?,
+        Ok(all(&before)),
+    )?;
     let commits = desk.pick(2) == 0;
     owner.end(desk, if commits { End::Commit } else { End::Abort })?;
     let left = if commits { after } else { before };
     for _ in 0..200 {
         match all_of(desk, group, true)? {
             Err(88) => desk.rest(20)?,
-            told => return same("what a transaction leaves", told, Ok(all(&left))).map(|()| left),
+            told => {
+                return same("committed offsets after the transaction ended", told, Ok(all(&left)))
+                    .map(|()| left);
+            }
         }
     }
-    Err(Wrong("an offset stays unstable".to_owned()))
+    Err(Wrong(
+        "OffsetFetch still returns UNSTABLE_OFFSET_COMMIT after the transaction ended".to_owned(),
+    ))
 }
 
-/// A day after its commit an offset goes, if it was not told how long to stay.
+/// Checks that an offset expires one day after its commit, unless the commit set its own retention
+/// time.
 fn grow_old(
     desk: &mut Desk<'_>,
     (group, other): (&str, &str),
@@ -231,7 +254,7 @@ fn grow_old(
 ) -> Graded {
     desk.code(4, commit(other, &[a0], HOUR_MS as i64), 0)?;
     desk.code(4, commit(other, &[b0], 90 * HOUR_MS as i64), 0)?;
-    // Kafka keeps no leader epoch beside a time of its own.
+    // Kafka does not store the leader epoch of an offset with an explicit retention time.
     let b0_alone = Kept { leader_epoch: -1, ..b0.clone() };
     desk.reopen(22 * HOUR_MS)?;
     desk.rest(1_500)?;
@@ -247,10 +270,11 @@ fn grow_old(
     desk.reopen(22 * HOUR_MS)?;
     desk.rest(1_500)?;
     has(desk, group, &[])?;
-    same("a list", listed(desk, group, "", "")?, None)
+    same("ListGroups after all offsets expired", listed(desk, group, "", "")?, None)
 }
 
-/// Of a consumer group only members commit and ask, in their epochs, and what they read stays.
+/// Checks that a consumer group validates the member id and epoch of offset commits and fetches,
+/// and that offsets of subscribed topics do not expire.
 pub(super) fn of_consumers(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("epochs");
     let topics = topics_of(desk, &[4, 1])?;
@@ -260,7 +284,7 @@ pub(super) fn of_consumers(desk: &mut Desk<'_>) -> Graded {
     seats.push(Seat::new(&group, "m2", &[0]));
     let second = settle(desk, &mut seats, &topics)?;
     desk.may_reopen()?;
-    // What m1 had before m2 came, and what m2 was given.
+    // One partition that m1 has owned since before m2 joined, and one that was assigned to m2.
     let of = |at: usize| seats[at].has.values().flatten().next().copied().unwrap_or(-1);
     let (old, new) = (kept(&read, of(0), 5, "old"), kept(&read, of(1), 6, "new"));
     let aside = kept(&other, 0, 7, "aside");
@@ -277,8 +301,11 @@ pub(super) fn of_consumers(desk: &mut Desk<'_>) -> Graded {
         ("m2", second, 9, &aside, 0),
     ];
     for (member, epoch, version, offset, right) in rows {
-        desk.code(version, as_member((&group, member, epoch), &[offset], -1), right)
-            .map_err(|Wrong(what)| Wrong(format!("{member} in epoch {epoch}: {what}")))?;
+        desk.code(version, as_member((&group, member, epoch), &[offset], -1), right).map_err(
+            |Wrong(what)| {
+                Wrong(format!("OffsetCommit from member {member} with epoch {epoch}: {what}"))
+            },
+        )?;
     }
     let mut all = [old, new, aside.clone()];
     all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
@@ -288,11 +315,15 @@ pub(super) fn of_consumers(desk: &mut Desk<'_>) -> Graded {
         (Some("m1"), first, Err(113)),
         (Some("stranger"), second, Err(25)),
     ] {
-        same("what a member is told", asked_by(desk, (&group, member, epoch), true)?, right)?;
+        same(
+            "OffsetFetch with a member id and epoch",
+            asked_by(desk, (&group, member, epoch), true)?,
+            right,
+        )?;
     }
     desk.code(0, deletion(&group, &read, all[0].partition), 86)?;
     desk.code(0, deletion(&group, &other, 0), 0)?;
-    // What somebody reads stays however old it is, the rest goes.
+    // Offsets of subscribed topics never expire. Other offsets do.
     desk.code(9, as_member((&group, "m2", second), &[&aside], -1), 0)?;
     desk.set_clock(25 * HOUR_MS);
     for _ in 0..3 {
@@ -302,7 +333,7 @@ pub(super) fn of_consumers(desk: &mut Desk<'_>) -> Graded {
     has(desk, &group, &[&all[0], &all[1]])?;
     let all = all.map(|one| Kept { offset: one.offset + 1, ..one });
     seats.iter().try_for_each(|seat| seat.leave(desk, -1))?;
-    // Nobody is in it: whoever names no epoch may commit.
+    // The group is empty, so a commit without an epoch is accepted.
     desk.code(9, as_member((&group, "m1", second), &[&all[0]], -1), 25)?;
     desk.code(9, commit(&group, &[&all[0], &all[1]], -1), 0)?;
     has(desk, &group, &[&all[0], &all[1]])?;
@@ -312,5 +343,5 @@ pub(super) fn of_consumers(desk: &mut Desk<'_>) -> Graded {
     desk.reopen(3 * HOUR_MS)?;
     desk.rest(1_500)?;
     has(desk, &group, &[])?;
-    same("a list", listed(desk, &group, "", "")?, None)
+    same("ListGroups after all offsets expired", listed(desk, &group, "", "")?, None)
 }

@@ -1,4 +1,5 @@
-//! What a topic's settings demand of records, and where a producer goes on whose batch was refused.
+//! Record validation against the topic configuration, producer sequences after a rejected batch,
+//! and compaction scheduling.
 
 use kacrab_protocol::generated as k;
 use verdict_core::batch::BatchBuilder;
@@ -14,7 +15,7 @@ use crate::clients::records::Writer;
 
 const MINUTE_MS: i64 = 60_000;
 
-/// Each record that is refused is named, with its reason.
+/// Checks that the Produce response lists each rejected record with its reason.
 pub(super) fn refused(desk: &mut Desk<'_>) -> Graded {
     let (topic, is_compacted) = (desk.name("strict"), desk.pick(3) > 0);
     let settings = [
@@ -42,18 +43,22 @@ pub(super) fn refused(desk: &mut Desk<'_>) -> Graded {
             let words = error.batch_index_error_message.as_ref().map_or("", |it| it.as_str());
             (error.batch_index, words.split(' ').next().unwrap_or_default())
         });
-        same("the records that are named", &named.collect(), &right)?;
+        same("record errors in the Produce response", &named.collect(), &right)?;
         let (code, reason) = match right.iter().map(|(_, word)| *word).max() {
             None => (0, ""),
             Some("Timestamp") => (32, "invalid timestamp"),
             Some(_) => (87, "record errors"),
         };
-        same("the code", told.error_code, code)?;
+        same("error code of Produce", told.error_code, code)?;
         let words = told.error_message.as_ref().map_or("", |it| it.as_str());
-        holds("the reason is said", words.contains(reason))?;
+        holds("Produce error message must state the reason", words.contains(reason))?;
     }
     let timeless = BatchBuilder::new(-1).record(Some("k".into()), Some("v".into()), &[]);
-    same("a record without a time", send(desk, &topic, timeless)?.error_code, 0)?;
+    same(
+        "error code for a record without a timestamp",
+        send(desk, &topic, timeless)?.error_code,
+        0,
+    )?;
     goes_on(desk)
 }
 
@@ -68,10 +73,11 @@ fn send(
             _ => None,
         };
     told.and_then(|mut it| it.partition_responses.pop())
-        .ok_or_else(|| Wrong("no answer".to_owned()))
+        .ok_or_else(|| Wrong("expected a Produce response with one partition".to_owned()))
 }
 
-/// In an empty log a producer goes on behind what was refused for good, or went with a namesake.
+/// Checks that in an empty log a producer can continue after a batch that was permanently rejected,
+/// or that was deleted with an earlier topic of the same name.
 fn goes_on(desk: &mut Desk<'_>) -> Graded {
     let topic = desk.name("small");
     let pid = Owner::new(desk, &topic, 1_000)?.pid;
@@ -81,7 +87,7 @@ fn goes_on(desk: &mut Desk<'_>) -> Graded {
     };
     let settings = [("cleanup.policy", "delete"), ("max.message.bytes", "200")];
     create(desk, &topic, 1, &settings)?;
-    // Two records come again one by one.
+    // A batch of two records is too large, so they are resent separately.
     send(desk, 0, (&[1, 2], 200), 10)?;
     send(desk, 2, (&[1], 0), 45)?;
     send(desk, 0, (&[1], 200), 10)?;
@@ -92,13 +98,13 @@ fn goes_on(desk: &mut Desk<'_>) -> Graded {
     send(desk, 4, (&[1], 0), 45)?;
     let sequence = [3, 1, 9][desk.pick(3) as usize];
     if sequence == 9 {
-        // After a restart nobody knows where it was.
+        // After a restart the broker no longer knows the expected sequence.
         desk.reopen(10)?;
     }
     send(desk, sequence, (&[1], 0), 0)
 }
 
-/// A log is cleaned when its settings say so, and not before.
+/// Checks that a log is compacted when its configuration requires it, and not earlier.
 pub(super) fn cleaned(desk: &mut Desk<'_>) -> Graded {
     let topic = desk.name("cleaned");
     let (ratio, hour) = ("min.cleanable.dirty.ratio", "3600000");
@@ -118,20 +124,24 @@ pub(super) fn cleaned(desk: &mut Desk<'_>) -> Graded {
         desk.rest(CLEANER_BACKOFF_MS + 100)?;
         Ok(read(desk, (&topic, 0), 0, 1, false)?.batches.first().map(|batch| batch.base))
     };
-    same("what is there before its time", first(desk)?, Some(0))?;
+    same("first offset before compaction is due", first(desk)?, Some(0))?;
     if lag.1 == hour {
         desk.set_clock(HOUR_MS);
     } else {
-        same("a change", change(desk, TOPIC, &topic, ratio, Some("0.9"))?, 0)?;
+        same(
+            "error code of IncrementalAlterConfigs",
+            change(desk, TOPIC, &topic, ratio, Some("0.9"))?,
+            0,
+        )?;
     }
-    // Other logs may be in line before it.
+    // The cleaner may compact other logs first.
     for _ in 0..10 {
         if first(desk)? == Some(1) {
             return Ok(());
         }
     }
-    Err(Wrong(format!("a log with {settings:?} is not cleaned")))
+    Err(Wrong(format!("log with configuration {settings:?} was not compacted")))
 }
 
-/// `log.cleaner.backoff.ms` during exams.
+/// `log.cleaner.backoff.ms` during conformance checks.
 const CLEANER_BACKOFF_MS: u64 = 600;

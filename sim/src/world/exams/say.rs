@@ -1,16 +1,16 @@
-//! Requests that several exams send.
+//! Requests that several checks send.
 
 use kacrab_protocol::generated as k;
 use kacrab_protocol::uuid::KafkaUuid;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request};
 
-use super::desk::answer;
+use super::desk::request;
 use super::{Desk, Graded};
 use crate::clients::records::{Writer, padded, screened};
 pub(super) use crate::clients::text;
 
-/// Creates a topic with settings of its own; its id.
+/// Creates a topic with the given configuration and returns its id.
 pub(super) fn create(
     desk: &mut Desk<'_>,
     name: &str,
@@ -32,8 +32,8 @@ pub(super) fn create(
     };
     let request =
         k::CreateTopicsRequestData { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
-    let told = answer!(desk, 7, CreateTopics(request));
-    super::desk::same("creation", told.topics[0].error_code, 0)?;
+    let told = request!(desk, 7, CreateTopics(request));
+    super::desk::same("error code of CreateTopics", told.topics[0].error_code, 0)?;
     Ok(told.topics[0].topic_id)
 }
 
@@ -46,7 +46,8 @@ pub(super) fn delete(desk: &mut Desk<'_>, name: &str) -> Graded {
     desk.code(5, Request::DeleteTopics(request), 0)
 }
 
-/// One batch with records of these ids, each `pad` bytes longer than it must be.
+/// Builds a Produce request with one batch of records with the given ids, each padded by `pad`
+/// bytes.
 pub(super) fn produce(
     id: Option<&str>,
     (topic, partition): (&str, i32),
@@ -57,7 +58,7 @@ pub(super) fn produce(
     produce_bytes(id, (topic, partition), padded(writer, at_ms, apps, pad))
 }
 
-/// This batch.
+/// Builds a Produce request for an encoded batch.
 pub(super) fn produce_bytes(
     id: Option<&str>,
     (topic, partition): (&str, i32),

@@ -1,21 +1,20 @@
-//! Settings of topics and groups that are changed while there is work: they count from then on, also
-//! after the broker died.
+//! Dynamic topic and group configuration: a change takes effect immediately and survives a crash.
 
 use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use super::consumers::{Seat, topics_of};
-use super::desk::{answer, holds, same};
+use super::desk::{holds, request, same};
 use super::logs::list;
 use super::say::{create, produce, text};
 use super::{Desk, Graded, Wrong};
 use crate::clients::records::{Writer, padded};
 
-/// Kafka's numbers of what settings are of.
+/// Kafka's config resource types.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const GROUP: i8 = 32;
 
-/// Sets it, or with `None` takes it back.
+/// Sets a config, or deletes it if `value` is `None`. Returns the error code.
 pub(super) fn change(
     desk: &mut Desk<'_>,
     kind: i8,
@@ -37,11 +36,11 @@ pub(super) fn change(
     };
     let resources = vec![resource];
     let request = k::IncrementalAlterConfigsRequestData { resources, ..Default::default() };
-    let told = answer!(desk, 1, IncrementalAlterConfigs(request));
+    let told = request!(desk, 1, IncrementalAlterConfigs(request));
     Ok(told.responses[0].error_code)
 }
 
-/// A setting's value, and Kafka's number of where it is from.
+/// Returns the value of a config and its config source.
 fn value(desk: &mut Desk<'_>, kind: i8, of: &str, name: &str) -> Graded<(String, i8)> {
     let resource = k::describe_configs_request::DescribeConfigsResource {
         resource_type: kind,
@@ -50,9 +49,11 @@ fn value(desk: &mut Desk<'_>, kind: i8, of: &str, name: &str) -> Graded<(String,
         ..Default::default()
     };
     let request = k::DescribeConfigsRequestData { resources: vec![resource], ..Default::default() };
-    let told = answer!(desk, 4, DescribeConfigs(request));
+    let told = request!(desk, 4, DescribeConfigs(request));
     let config = told.results.first().and_then(|result| result.configs.first());
-    let config = config.ok_or_else(|| Wrong(format!("{name} is not described: {told:?}")))?;
+    let config = config.ok_or_else(|| {
+        Wrong(format!("DescribeConfigs response does not contain {name}: {told:?}"))
+    })?;
     let value = config.value.as_ref().map_or("", |value| value.as_str());
     Ok((value.to_owned(), config.config_source))
 }
@@ -60,7 +61,7 @@ fn value(desk: &mut Desk<'_>, kind: i8, of: &str, name: &str) -> Graded<(String,
 pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     let topic = desk.name("settings");
     let nobody = Writer { pid: -1, epoch: -1, sequence: -1, transactional: false };
-    // One byte less than the batch has, and then as many as it has.
+    // The limit is first one byte less than the batch size, and then equal to it.
     let size = padded(nobody, 0, &[1], 400).len();
     let (short, exact) = ((size - 1).to_string(), size.to_string());
     let first = [("cleanup.policy", "delete"), ("max.message.bytes", short.as_str())];
@@ -71,41 +72,85 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     };
     let limit = "max.message.bytes";
     large(desk, 10)?;
-    same("a limit", value(desk, TOPIC, &topic, limit)?, (short.clone(), 1))?;
-    same("a change", change(desk, TOPIC, &topic, limit, Some(&exact))?, 0)?;
+    same(
+        "max.message.bytes after topic creation",
+        value(desk, TOPIC, &topic, limit)?,
+        (short.clone(), 1),
+    )?;
+    same(
+        "error code of setting max.message.bytes",
+        change(desk, TOPIC, &topic, limit, Some(&exact))?,
+        0,
+    )?;
     large(desk, 0)?;
-    same("a change to nothing", change(desk, TOPIC, &topic, limit, Some("many"))?, 40)?;
+    same(
+        "error code of setting an invalid value",
+        change(desk, TOPIC, &topic, limit, Some("many"))?,
+        40,
+    )?;
     desk.may_reopen()?;
-    same("a limit", value(desk, TOPIC, &topic, limit)?, (exact.clone(), 1))?;
+    same(
+        "max.message.bytes after the change",
+        value(desk, TOPIC, &topic, limit)?,
+        (exact.clone(), 1),
+    )?;
     large(desk, 0)?;
     let kind = "message.timestamp.type";
     let before_ms = list(desk, (&topic, 0), -3, false)?.timestamp;
-    holds("its writer says when a record is of", before_ms <= desk.wall_ms() - 5_000)?;
-    same("a change", change(desk, TOPIC, &topic, kind, Some("LogAppendTime"))?, 0)?;
+    holds(
+        "with CreateTime a record must keep the producer's timestamp",
+        before_ms <= desk.wall_ms() - 5_000,
+    )?;
+    same(
+        "error code of setting message.timestamp.type",
+        change(desk, TOPIC, &topic, kind, Some("LogAppendTime"))?,
+        0,
+    )?;
     desk.may_reopen()?;
     let began_ms = desk.wall_ms();
     large(desk, 0)?;
     let told = list(desk, (&topic, 0), -3, false)?;
-    same("the newest record", told.offset, 2)?;
-    holds("the log says when it is of", (began_ms..=desk.wall_ms()).contains(&told.timestamp))?;
-    same("a way back", change(desk, TOPIC, &topic, kind, None)?, 0)?;
-    same("a default", value(desk, TOPIC, &topic, kind)?, ("CreateTime".to_owned(), 5))?;
+    same("offset of the record with the largest timestamp", told.offset, 2)?;
+    holds(
+        "with LogAppendTime a record must have the broker's timestamp",
+        (began_ms..=desk.wall_ms()).contains(&told.timestamp),
+    )?;
+    same(
+        "error code of deleting message.timestamp.type",
+        change(desk, TOPIC, &topic, kind, None)?,
+        0,
+    )?;
+    same(
+        "message.timestamp.type after the override was deleted",
+        value(desk, TOPIC, &topic, kind)?,
+        ("CreateTime".to_owned(), 5),
+    )?;
     of_groups(desk)
 }
 
-/// A group has times of its own.
+/// Checks that a group can override its heartbeat interval.
 fn of_groups(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("own-times");
     let topics = topics_of(desk, &[1])?;
     let name = "consumer.heartbeat.interval.ms";
-    same("a change", change(desk, GROUP, &group, name, Some("700"))?, 0)?;
+    same(
+        "error code of setting the group's heartbeat interval",
+        change(desk, GROUP, &group, name, Some("700"))?,
+        0,
+    )?;
     desk.may_reopen()?;
-    same("a group's own time", value(desk, GROUP, &group, name)?, ("700".to_owned(), 8))?;
+    same(
+        "heartbeat interval in DescribeConfigs",
+        value(desk, GROUP, &group, name)?,
+        ("700".to_owned(), 8),
+    )?;
     let beat = Seat::new(&group, "m", &[0]).beat(&topics);
     match desk.ask(1, Request::ConsumerGroupHeartbeat(beat))? {
-        Response::ConsumerGroupHeartbeat(told) => {
-            same("its heartbeats", (told.error_code, told.heartbeat_interval_ms), (0, 700))
-        }
-        other => Err(Wrong(format!("no answer to a heartbeat: {other:?}"))),
+        Response::ConsumerGroupHeartbeat(told) => same(
+            "error code and heartbeat interval of ConsumerGroupHeartbeat",
+            (told.error_code, told.heartbeat_interval_ms),
+            (0, 700),
+        ),
+        other => Err(Wrong(format!("expected a ConsumerGroupHeartbeat response, got {other:?}"))),
     }
 }

@@ -1,25 +1,25 @@
-//! Transactions, as an operator sees them and as readers do, step by step.
+//! Transactions, checked step by step through the admin APIs and through Fetch.
 
 pub(super) mod epochs;
 
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
-use super::desk::{answer, holds, same};
+use super::desk::{holds, request, same};
 use super::logs::{list, read};
 use super::say::{create, produce, text};
 use super::{Desk, Graded, HOUR_MS, Wrong};
 use crate::clients::records::Writer;
 use crate::history::BatchKind;
 
-/// How a transaction ends.
+/// The outcome of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Commit,
     Abort,
 }
 
-/// A transactional id with its identity.
+/// A transactional id with its producer id and epoch.
 #[derive(Clone, Debug)]
 pub(super) struct Owner {
     id: String,
@@ -39,8 +39,8 @@ fn init(id: Option<&str>, timeout_ms: i32) -> k::InitProducerIdRequestData {
 
 impl Owner {
     pub(super) fn new(desk: &mut Desk<'_>, id: &str, timeout_ms: i32) -> Graded<Self> {
-        let told = answer!(desk, 4, InitProducerId(init(Some(id), timeout_ms)));
-        same("an identity", told.error_code, 0)?;
+        let told = request!(desk, 4, InitProducerId(init(Some(id), timeout_ms)));
+        same("error code of InitProducerId", told.error_code, 0)?;
         Ok(Self { id: id.to_owned(), pid: told.producer_id, epoch: told.producer_epoch })
     }
 
@@ -54,7 +54,7 @@ impl Owner {
         })
     }
 
-    /// As a client of old does, whose epoch stays.
+    /// Ends the transaction with EndTxn v3, which does not bump the epoch.
     pub(super) fn end(&self, desk: &mut Desk<'_>, end: End) -> Graded {
         desk.code(3, self.ending(end), 0)
     }
@@ -63,7 +63,7 @@ impl Owner {
         Writer { pid: self.pid, epoch: self.epoch, sequence, transactional: true }
     }
 
-    /// Adds a partition, as a client of old has to.
+    /// Builds an AddPartitionsToTxn request, which older clients must send.
     fn add(&self, topic: &str, partitions: &[i32]) -> Request {
         let topic = k::add_partitions_to_txn_request::AddPartitionsToTxnTopic {
             name: text(topic),
@@ -86,11 +86,13 @@ impl Owner {
         let transactional_ids = vec![text(&self.id)];
         let request =
             k::DescribeTransactionsRequestData { transactional_ids, ..Default::default() };
-        let mut told = answer!(desk, 0, DescribeTransactions(request));
-        told.transaction_states.pop().ok_or_else(|| Wrong("nothing is described".to_owned()))
+        let mut told = request!(desk, 0, DescribeTransactions(request));
+        told.transaction_states.pop().ok_or_else(|| {
+            Wrong("DescribeTransactions response contains no transaction".to_owned())
+        })
     }
 
-    /// What is described when it is in this state.
+    /// Checks that DescribeTransactions reports the given state, start time and partitions.
     fn is(
         &self,
         desk: &mut Desk<'_>,
@@ -113,22 +115,23 @@ impl Owner {
             topics: topics.collect(),
             ..Default::default()
         };
-        same("a transaction", self.described(desk)?, right)
+        same("DescribeTransactions response", self.described(desk)?, right)
     }
 
-    /// Waits until its end is complete.
+    /// Waits until the transaction is complete and checks its final state.
     fn completes(&self, desk: &mut Desk<'_>, right: &str) -> Graded {
         for _ in 0..200 {
             let told = self.described(desk)?;
             match told.transaction_state.as_str() {
                 "PrepareCommit" | "PrepareAbort" | "Ongoing" => desk.rest(20)?,
-                state => return same("the end of a transaction", state, right),
+                state => return same("final transaction state", state, right),
             }
         }
-        Err(Wrong("a transaction does not end".to_owned()))
+        Err(Wrong("timed out waiting for the transaction to complete".to_owned()))
     }
 
-    /// Whether it is among those that these filters let through.
+    /// Returns the producer id and state if ListTransactions with these filters includes the
+    /// transaction.
     fn is_listed(
         &self,
         desk: &mut Desk<'_>,
@@ -136,9 +139,9 @@ impl Owner {
     ) -> Graded<Option<(i64, String)>> {
         let mut unknown = filters.state_filters.clone();
         unknown.retain(|state| state.as_str() == UNKNOWN_STATE);
-        let told = answer!(desk, 2, ListTransactions(filters));
-        same("a list of transactions", told.error_code, 0)?;
-        same("states that are none", &told.unknown_state_filters, &unknown)?;
+        let told = request!(desk, 2, ListTransactions(filters));
+        same("error code of ListTransactions", told.error_code, 0)?;
+        same("unknown state filters of ListTransactions", &told.unknown_state_filters, &unknown)?;
         let found = told.transaction_states.iter();
         let mut found = found.filter(|one| one.transactional_id.as_str() == self.id);
         Ok(found.next().map(|one| (one.producer_id, one.transaction_state.as_str().to_owned())))
@@ -146,14 +149,14 @@ impl Owner {
 }
 
 const TIMEOUT_MS: i32 = 6_000;
-/// No state of a transaction.
+/// A name that is not a valid transaction state.
 const UNKNOWN_STATE: &str = "Undecided";
 
 fn every() -> k::ListTransactionsRequestData {
     k::ListTransactionsRequestData { duration_filter: -1, ..Default::default() }
 }
 
-/// What DescribeProducers tells of a producer in a partition.
+/// Returns the state of a producer in a partition, from DescribeProducers.
 fn producer(
     desk: &mut Desk<'_>,
     (topic, partition): (&str, i32),
@@ -165,15 +168,20 @@ fn producer(
         ..Default::default()
     };
     let request = k::DescribeProducersRequestData { topics: vec![wanted], ..Default::default() };
-    let mut told = answer!(desk, 0, DescribeProducers(request));
-    let mut told = told.topics.pop().ok_or_else(|| Wrong("no topic is described".to_owned()))?;
-    let told =
-        told.partitions.pop().ok_or_else(|| Wrong("no partition is described".to_owned()))?;
-    same("producers", told.error_code, 0)?;
+    let mut told = request!(desk, 0, DescribeProducers(request));
+    let mut told = told
+        .topics
+        .pop()
+        .ok_or_else(|| Wrong("DescribeProducers response contains no topic".to_owned()))?;
+    let told = told
+        .partitions
+        .pop()
+        .ok_or_else(|| Wrong("DescribeProducers response contains no partition".to_owned()))?;
+    same("error code of DescribeProducers", told.error_code, 0)?;
     Ok(told.active_producers.into_iter().find(|one| one.producer_id == pid))
 }
 
-/// Begins, writes to two partitions, ends; then one that nobody ends.
+/// Runs two transactions that write to two partitions and end, followed by one that times out.
 pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     let (id, topic) = (desk.name("txn"), desk.name("log"));
     create(desk, &topic, 2, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
@@ -181,7 +189,7 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
     desk.code(4, Request::InitProducerId(init(Some(&id), 900_001)), 50)?;
     desk.code(4, Request::InitProducerId(init(Some(""), TIMEOUT_MS)), 42)?;
     let mut owner = Owner::new(desk, &id, TIMEOUT_MS)?;
-    same("a first epoch", owner.epoch, 0)?;
+    same("epoch of a new transactional id", owner.epoch, 0)?;
     owner.is(desk, "Empty", (-1, &[]))?;
     let mut logs = [0, 1].map(|partition| Log { at: (&topic, partition), sequence: 0, end: 0 });
     for round in 0..2 {
@@ -189,7 +197,10 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
         let began_ms = desk.wall_ms();
         desk.code(3, owner.add(&topic, &[1, 0]), 0)?;
         let started_ms = owner.described(desk)?.transaction_start_time_ms;
-        holds("it began now", (began_ms..=desk.wall_ms()).contains(&started_ms))?;
+        holds(
+            "transaction start time must be the time of AddPartitionsToTxn",
+            (began_ms..=desk.wall_ms()).contains(&started_ms),
+        )?;
         owner.is(desk, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
         logs.iter_mut().try_for_each(|log| log.is_written(desk, &owner, round))?;
         is_found(desk, &owner)?;
@@ -215,23 +226,26 @@ pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
 /// A partition that a transaction writes to.
 struct Log<'a> {
     at: (&'a str, i32),
-    /// The producer's next sequence.
+    /// The producer's next sequence number.
     sequence: i32,
     end: i64,
 }
 
 impl Log<'_> {
-    /// Its first batch of a transaction, which is hidden from who reads what is committed.
+    /// Produces the first batch of a transaction and checks that it is hidden from `read_committed`
+    /// consumers.
     fn is_written(&mut self, desk: &mut Desk<'_>, owner: &Owner, round: usize) -> Graded {
         let apps = &[100, 101, 103][..=(round + self.at.1 as usize).min(2)];
         let now_ms = desk.wall_ms();
         let batch =
             produce(Some(&owner.id), self.at, owner.writer(self.sequence), now_ms, (apps, 0));
         desk.code(11, batch.clone(), 0)?;
-        // A repeated one is taken for what it is.
+        // A retry is recognized as a duplicate.
         desk.code(11, batch, 0)?;
         let told = producer(desk, self.at, owner.pid)?;
-        let told = told.ok_or_else(|| Wrong("a producer is not known".to_owned()))?;
+        let told = told.ok_or_else(|| {
+            Wrong("DescribeProducers response does not contain the producer".to_owned())
+        })?;
         self.sequence += apps.len() as i32;
         let right = k::describe_producers_response::ProducerState {
             producer_id: owner.pid,
@@ -242,28 +256,47 @@ impl Log<'_> {
             current_txn_start_offset: self.end,
             ..Default::default()
         };
-        same("a producer", &told, &right)?;
-        same("its coordinator", told.coordinator_epoch < 0, round == 0)?;
-        same("what is stable", list(desk, self.at, -1, true)?.offset, self.end)?;
+        same("producer state in DescribeProducers", &told, &right)?;
+        same("whether the coordinator epoch is unset", told.coordinator_epoch < 0, round == 0)?;
+        same(
+            "last stable offset during the transaction",
+            list(desk, self.at, -1, true)?.offset,
+            self.end,
+        )?;
         self.end += apps.len() as i64;
-        same("what is there", list(desk, self.at, -1, false)?.offset, self.end)
+        same(
+            "high watermark during the transaction",
+            list(desk, self.at, -1, false)?.offset,
+            self.end,
+        )
     }
 
-    /// The marker that ends it.
+    /// Checks the marker that ends the transaction.
     fn is_marked(&mut self, desk: &mut Desk<'_>, owner: &Owner, kind: BatchKind) -> Graded {
         let marker = read(desk, self.at, self.end, 1_000, true)?;
-        let marker = marker.batches.first().ok_or_else(|| Wrong("no marker".to_owned()))?;
+        let marker = marker
+            .batches
+            .first()
+            .ok_or_else(|| Wrong("Fetch response contains no transaction marker".to_owned()))?;
         let told = (marker.base, marker.kind, marker.pid);
-        same("a marker", told, (self.end, kind, owner.pid))?;
+        same("offset, type and producer id of the marker", told, (self.end, kind, owner.pid))?;
         self.end += 1;
-        same("what is stable", list(desk, self.at, -1, true)?.offset, self.end)?;
+        same(
+            "last stable offset after the marker",
+            list(desk, self.at, -1, true)?.offset,
+            self.end,
+        )?;
         let told = producer(desk, self.at, owner.pid)?;
         let told = told.map(|told| (told.current_txn_start_offset, told.coordinator_epoch));
-        same("a producer after a marker", told, Some((-1, marker.coordinator_epoch)))
+        same(
+            "transaction start offset and coordinator epoch after the marker",
+            told,
+            Some((-1, marker.coordinator_epoch)),
+        )
     }
 }
 
-/// Each filter lets an open transaction through, or keeps it out.
+/// Checks that each ListTransactions filter includes or excludes an open transaction.
 fn is_found(desk: &mut Desk<'_>, owner: &Owner) -> Graded {
     let found = Some((owner.pid, "Ongoing".to_owned()));
     let states = |names: &[&str]| k::ListTransactionsRequestData {
@@ -291,27 +324,32 @@ fn is_found(desk: &mut Desk<'_>, owner: &Owner) -> Graded {
     ];
     desk.rest(3)?;
     for (filters, right) in rows {
-        let what = format!("what {filters:?} lets through");
+        let what = format!("ListTransactions with {filters:?}");
         same(&what, owner.is_listed(desk, filters)?, found.clone().filter(|_| right))?;
     }
     Ok(())
 }
 
-/// A transaction that nobody ends is aborted when its time is over, and its owner is fenced.
+/// Checks that a transaction is aborted when it times out, and that its producer is fenced.
 fn overdue(desk: &mut Desk<'_>, owner: &mut Owner, (topic, sequence): (&str, i32)) -> Graded {
     desk.code(3, owner.add(topic, &[0]), 0)?;
     let batch =
         produce(Some(&owner.id), (topic, 0), owner.writer(sequence), desk.wall_ms(), (&[200], 0));
     desk.code(11, batch.clone(), 0)?;
     desk.rest(TIMEOUT_MS as u64 - 500)?;
-    same("before its time is over", owner.described(desk)?.transaction_state.as_str(), "Ongoing")?;
+    same(
+        "transaction state before the timeout",
+        owner.described(desk)?.transaction_state.as_str(),
+        "Ongoing",
+    )?;
     desk.rest(1_000)?;
     owner.completes(desk, "CompleteAbort")?;
     desk.code(3, owner.add(topic, &[0]), 90)?;
     desk.code(3, owner.ending(End::Commit), 90)?;
     let next = Owner::new(desk, &owner.id, TIMEOUT_MS)?;
     holds(
-        "who comes next has a newer epoch",
+        "after a timeout the next producer must get the same producer id and an epoch at \
+             least 2 higher",
         next.pid == owner.pid && next.epoch > owner.epoch + 1,
     )?;
     desk.code(11, batch, 47)?;
@@ -319,14 +357,18 @@ fn overdue(desk: &mut Desk<'_>, owner: &mut Owner, (topic, sequence): (&str, i32
     owner.is(desk, "Empty", (-1, &[]))
 }
 
-/// Producers and transactional ids that nobody uses are forgotten, not before their time.
+/// Checks that idle producer ids and transactional ids expire, and not too early.
 pub(super) fn idle(desk: &mut Desk<'_>) -> Graded {
     let (id, topic) = (desk.name("idle"), desk.name("log"));
     create(desk, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
     let owner = Owner::new(desk, &id, TIMEOUT_MS)?;
-    let told = answer!(desk, 4, InitProducerId(init(None, 0)));
-    same("an identity without a name", (told.error_code, told.producer_epoch), (0, 0))?;
-    holds("producer ids differ", told.producer_id != owner.pid)?;
+    let told = request!(desk, 4, InitProducerId(init(None, 0)));
+    same(
+        "error code and epoch of InitProducerId without a transactional id",
+        (told.error_code, told.producer_epoch),
+        (0, 0),
+    )?;
+    holds("producer ids must be unique", told.producer_id != owner.pid)?;
     let pid = told.producer_id;
     let writer = |sequence| Writer { pid, epoch: 0, sequence, transactional: false };
     let send = |desk: &mut Desk<'_>, sequence: i32, right: i16| {
@@ -339,24 +381,39 @@ pub(super) fn idle(desk: &mut Desk<'_>) -> Graded {
     }
     send(desk, 2, 0)?;
     send(desk, 14, 45)?;
-    same("batches that are there", list(desk, (&topic, 0), -1, false)?.offset, 12)?;
+    same(
+        "log end offset after a duplicate and an out-of-order batch",
+        list(desk, (&topic, 0), -1, false)?.offset,
+        12,
+    )?;
     desk.reopen(11 * HOUR_MS)?;
     desk.rest(1_500)?;
     send(desk, 14, 45)?;
     let told = producer(desk, (&topic, 0), pid)?;
-    same("a producer that rests", told.map(|told| told.last_sequence), Some(11))?;
+    same(
+        "last sequence of an idle producer before it expires",
+        told.map(|told| told.last_sequence),
+        Some(11),
+    )?;
     desk.reopen(2 * HOUR_MS)?;
     desk.rest(1_500)?;
-    same("a producer that is gone", producer(desk, (&topic, 0), pid)?, None)?;
+    same("producer state after it expired", producer(desk, (&topic, 0), pid)?, None)?;
     owner.is(desk, "Empty", (-1, &[]))?;
     desk.reopen(10 * HOUR_MS)?;
     desk.rest(1_500)?;
     owner.is(desk, "Empty", (-1, &[]))?;
     desk.reopen(2 * HOUR_MS)?;
     desk.rest(1_500)?;
-    same("an id that is gone", owner.described(desk)?.error_code, 105)?;
+    same(
+        "error code of DescribeTransactions for an expired transactional id",
+        owner.described(desk)?.error_code,
+        105,
+    )?;
     desk.code(3, owner.add(&topic, &[0]), 49)?;
     desk.may_reopen()?;
     let next = Owner::new(desk, &id, TIMEOUT_MS)?;
-    holds("an id that is back is a new one", next.pid != owner.pid && next.epoch == 0)
+    holds(
+        "an expired transactional id must get a new producer id with epoch 0",
+        next.pid != owner.pid && next.epoch == 0,
+    )
 }

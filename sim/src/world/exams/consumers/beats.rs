@@ -1,11 +1,11 @@
-//! Single heartbeats: which are none, what each is told, and how long things may take.
+//! ConsumerGroupHeartbeat: validation, the contents of responses, and timeouts.
 
 use kacrab_protocol::generated::ConsumerGroupHeartbeatRequestData as Beat;
 use verdict_core::wire::Request;
 
 use super::{REBALANCE_MS, Seat, Topic, count, settle, topics_of};
 use crate::world::exams::classic::listed;
-use crate::world::exams::desk::{answer, same};
+use crate::world::exams::desk::{request, same};
 use crate::world::exams::say::{create, delete, text};
 use crate::world::exams::settings::{GROUP, change};
 use crate::world::exams::{Desk, Graded};
@@ -15,7 +15,7 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     let mut seats = vec![Seat::new(&group, "m1", &[0])];
     malformed(desk, &seats[0].beat(&topics))?;
     let first = settle(desk, &mut seats, &topics)?;
-    // Who says everything anew is told everything.
+    // A full request gets a full response.
     for said in 0..16 {
         let beat = seats[0].beat(&topics);
         let beat = Beat {
@@ -25,15 +25,20 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
             subscribed_topic_regex: (said & 8 > 0).then(|| text("")),
             ..beat
         };
-        let told = answer!(desk, 1, ConsumerGroupHeartbeat(beat));
+        let told = request!(desk, 1, ConsumerGroupHeartbeat(beat));
         let right = (said, first, said & 3 == 3 && said > 3);
-        same("what is told", (said, told.member_epoch, told.assignment.is_some()), right)?;
+        same(
+            "request field mask, member epoch and presence of an assignment in the response",
+            (said, told.member_epoch, told.assignment.is_some()),
+            right,
+        )?;
     }
     put_off(desk, &mut seats, &topics)?;
     if desk.pick(2) == 1 {
         return holds_on(desk, &mut seats, &topics);
     }
-    // The answer with the new epoch is lost: the old one will do, with nothing but what is its own.
+    // The response with the new epoch is lost. The previous epoch is accepted only if the member
+    // owns no partitions outside its assignment.
     let mut behind = seats[0].clone();
     seats[0].ask(desk, &topics)?;
     let silent = Beat { topic_partitions: None, ..behind.beat(&topics) };
@@ -41,7 +46,7 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     Seat { has: [(0, [0, 1].into())].into(), ..behind.clone() }.refused(desk, &topics, 110)?;
     Seat { epoch: first - 1, ..behind.clone() }.refused(desk, &topics, 110)?;
     behind.ask(desk, &topics)?;
-    same("the epoch that is told again", behind.epoch, first + 1)
+    same("member epoch after a retry with the previous epoch", behind.epoch, first + 1)
 }
 
 fn malformed(desk: &mut Desk<'_>, join: &Beat) -> Graded {
@@ -62,7 +67,7 @@ fn malformed(desk: &mut Desk<'_>, join: &Beat) -> Graded {
         change(&mut beat);
         desk.code(1, Request::ConsumerGroupHeartbeat(beat), 42)?;
     }
-    // In version 0 who joins is given an id.
+    // In version 0 the coordinator generates the member id.
     for (member_epoch, right) in [(1, 42), (-1, 42), (0, 0)] {
         let (group_id, member_id) = (text(&desk.name("nameless")), text(""));
         let beat = Beat { group_id, member_id, member_epoch, ..join.clone() };
@@ -71,23 +76,33 @@ fn malformed(desk: &mut Desk<'_>, join: &Beat) -> Graded {
     Ok(())
 }
 
-/// Another member comes, and partitions are not shared out anew before the group's interval is over.
+/// Checks that a new member does not trigger an assignment before the group's assignment interval
+/// has elapsed.
 fn put_off(desk: &mut Desk<'_>, seats: &mut Vec<Seat>, topics: &[Topic]) -> Graded {
     let group = seats[0].group.clone();
     let name = "consumer.assignment.interval.ms";
-    same("a change", change(desk, GROUP, &group, name, Some("15000"))?, 0)?;
+    same(
+        "error code of setting the group's assignment interval",
+        change(desk, GROUP, &group, name, Some("15000"))?,
+        0,
+    )?;
     seats.push(Seat::new(&group, "m2", &[0]));
     for (state, keeps) in [("Assigning", 2), ("Reconciling", 1)] {
         seats[1].ask(desk, topics)?;
         seats[0].ask(desk, topics)?;
-        same("what both have", (count(&seats[0]), count(&seats[1])), (keeps, 0))?;
-        same("the state", listed(desk, &group, "", "")?.map(|it| it.1).as_deref(), Some(state))?;
+        same(
+            "partition counts of the two members",
+            (count(&seats[0]), count(&seats[1])),
+            (keeps, 0),
+        )?;
+        same("group state", listed(desk, &group, "", "")?.map(|it| it.1).as_deref(), Some(state))?;
         desk.set_clock(15_000);
     }
     Ok(())
 }
 
-/// Who does not let go in its time is out, however alive it is.
+/// Checks that a member that does not revoke its partitions within the rebalance timeout is fenced,
+/// even though it sends heartbeats.
 fn holds_on(desk: &mut Desk<'_>, seats: &mut [Seat], topics: &[Topic]) -> Graded {
     seats[0].has = [(0, [0, 1].into())].into();
     desk.may_reopen()?;
@@ -95,13 +110,13 @@ fn holds_on(desk: &mut Desk<'_>, seats: &mut [Seat], topics: &[Topic]) -> Graded
         desk.rest(ms)?;
         seats[0].refused(desk, topics, code)?;
         seats[1].ask(desk, topics)?;
-        same("what the other one has", count(&seats[1]), has)?;
+        same("partition count of the other member", count(&seats[1]), has)?;
     }
     Ok(())
 }
 
-/// Patterns are matched when they are new or topics are, not more often than every ten seconds, and
-/// each change of what they match is one epoch.
+/// Checks that regexes are resolved when they are new or when topics change, at most every ten
+/// seconds, and that each change of the matched topics bumps the epoch once.
 pub(crate) fn patterns(desk: &mut Desk<'_>) -> Graded {
     let (group, mut topics) = (desk.name("matched"), topics_of(desk, &[2])?);
     let seat = |member, pattern| Seat { pattern: Some(pattern), ..Seat::new(&group, member, &[]) };
@@ -111,7 +126,7 @@ pub(crate) fn patterns(desk: &mut Desk<'_>) -> Graded {
         epoch += more;
         settle(desk, seats, topics)?;
         let told = (settle(desk, seats, topics)?, seats.iter().map(count).sum::<usize>());
-        same("the epoch, and all that is read", told, (epoch, all))
+        same("group epoch and number of assigned partitions", told, (epoch, all))
     };
     for member in ["m1", "m2"] {
         seats.push(seat(member, desk.name("topic-.*")));
@@ -129,7 +144,7 @@ pub(crate) fn patterns(desk: &mut Desk<'_>) -> Graded {
     then(desk, &mut seats, &topics, (1, 3))?;
     delete(desk, &name)?;
     then(desk, &mut seats, &topics, (1, 2))?;
-    // Now and then they are matched for no reason, and the topic is missed.
+    // The periodic refresh detects that the topic was deleted.
     desk.set_clock(600_001);
     then(desk, &mut seats, &topics, (1, 2))
 }

@@ -1,14 +1,15 @@
-//! Members of a consumer group come, go and change their minds at random, also while writes fail.
+//! Members of a consumer group join, leave and change their subscriptions at random, sometimes
+//! while writes fail.
 
 use super::{Seat, Share, Topic, count, is_described, is_fair, is_whole, settle, topics_of};
 use crate::world::exams::desk::{holds, same};
 use crate::world::exams::say::text;
 use crate::world::exams::{Desk, Graded, operator};
 
-/// What a member may want.
+/// The subscriptions to choose from.
 const WISHES: [&[usize]; 5] = [&[0, 1], &[0, 1], &[0, 1], &[0], &[1]];
 
-/// Each change is one epoch, and ends with shares that are as even as they can be.
+/// Checks that each change bumps the epoch once and results in a balanced assignment.
 pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     let group = desk.name("churn");
     let sizes = [1 + desk.pick(5) as i32, 1 + desk.pick(3) as i32];
@@ -20,7 +21,7 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
         let is_news = desk.may_fail_a_write(|desk| change(desk, &mut seats, &topics, step))?;
         let assignor = chosen(&seats);
         epoch += i32::from(is_news || assignor != chosen(&before));
-        same("the epoch after a change", settle(desk, &mut seats, &topics)?, epoch)?;
+        same("group epoch after a change", settle(desk, &mut seats, &topics)?, epoch)?;
         if assignor == "range" {
             is_fair(&seats, &topics, assignor)?;
         } else {
@@ -31,13 +32,13 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     operator::sees_what_clients_do(desk)
 }
 
-/// The assignor that most members name.
+/// Returns the assignor that most members prefer.
 fn chosen(seats: &[Seat]) -> &'static str {
     let votes = |name| seats.iter().filter(|seat| seat.assignor == Some(name)).count();
     if votes("range") > votes("uniform") { "range" } else { "uniform" }
 }
 
-/// One change; whether it is one of members or of what they want.
+/// Makes one random change. Returns whether the membership or a subscription changed.
 fn change(desk: &mut Desk<'_>, seats: &mut Vec<Seat>, topics: &[Topic], step: u32) -> Graded<bool> {
     let (at, wish) = (desk.pick(seats.len() as u32) as usize, WISHES[desk.pick(5) as usize]);
     let mut beat = seats[at].beat(topics);
@@ -63,8 +64,8 @@ fn change(desk: &mut Desk<'_>, seats: &mut Vec<Seat>, topics: &[Topic], step: u3
     seats[at].tell(desk, topics, beat).map(|_| is_news)
 }
 
-/// Nobody could give a partition to somebody who has two less. Where all want the same, nobody
-/// loses one and gets another.
+/// Checks that no partition could move to a member that has at least two fewer. If all
+/// subscriptions are equal, also checks that no member both loses and gains partitions.
 fn is_even(before: &[Seat], seats: &[Seat], topics: &[Topic]) -> Graded {
     is_whole(seats, topics)?;
     let is_within = |part: &Share, whole: &Share| {
@@ -74,10 +75,10 @@ fn is_even(before: &[Seat], seats: &[Seat], topics: &[Topic]) -> Graded {
     for seat in seats {
         let could_take = |other: &&Seat| other.topics.iter().any(|at| seat.has.contains_key(at));
         let mut others = seats.iter().filter(could_take);
-        holds("shares are even", others.all(|other| count(seat) <= count(other) + 1))?;
+        holds("assignment must be balanced", others.all(|other| count(seat) <= count(other) + 1))?;
         if let Some(was) = before.iter().find(|was| is_alike && was.member == seat.member) {
             let stays = is_within(&was.has, &seat.has) || is_within(&seat.has, &was.has);
-            holds("no more moves than has to", stays)?;
+            holds("a member must not both lose and gain partitions", stays)?;
         }
     }
     Ok(())

@@ -1,7 +1,8 @@
-//! What is true of the files of a log that is at rest, read without the store's code.
+//! Verifies the files of an idle log without using the store's code.
 //!
-//! A broker that makes a wrong index again at each start, or never removes a file, answers every
-//! client rightly. An operator notices, and so does an Apache Kafka that is given the files.
+//! A broker that rebuilds an incorrect index on every start, or never deletes a file, still
+//! responds correctly to clients. The problem shows only to an operator, or to an Apache Kafka
+//! broker that is given the files.
 
 mod producers;
 mod segments;
@@ -14,10 +15,11 @@ use super::desk::{holds, same};
 use super::{Graded, Wrong};
 use crate::disk::{Folder, SimDisk};
 
-/// `log.index.interval.bytes`, unless it is set.
+/// The default of `log.index.interval.bytes`.
 pub(super) const INDEX_INTERVAL: u32 = 4_096;
 
-/// The segments of a folder that holds them, their indexes, and nothing that nobody needs.
+/// Checks that a directory contains valid segments, their indexes and no leftover files. Returns
+/// the non-empty segments.
 pub(super) fn in_order(folder: &Folder, interval: u32) -> Graded<Vec<Segment>> {
     let mut segments = Segment::all(folder)?;
 
@@ -30,7 +32,7 @@ pub(super) fn in_order(folder: &Folder, interval: u32) -> Graded<Vec<Segment>> {
             other => other.is_none(),
         };
         if !is_needed {
-            return Err(Wrong(format!("{name} is left over")));
+            return Err(Wrong(format!("unexpected leftover file {name}")));
         }
     }
 
@@ -41,7 +43,8 @@ pub(super) fn in_order(folder: &Folder, interval: u32) -> Graded<Vec<Segment>> {
     Ok(segments)
 }
 
-/// What `verdict export` takes of a folder is all of its log, and Apache Kafka's indexes.
+/// Checks that `verdict export` selects the whole log of a directory, with the indexes that Apache
+/// Kafka needs.
 pub(super) fn is_exported(folder: &Folder, log: &ExportedLog) -> Graded {
     let named = log.files.iter().filter_map(|file| parts(&file.target));
     let bases: Vec<i64> = named.filter(|(_, kind)| *kind == "log").map(|(base, _)| base).collect();
@@ -49,8 +52,15 @@ pub(super) fn is_exported(folder: &Folder, log: &ExportedLog) -> Graded {
         let (base, kind) = parts(&file.target).unwrap_or_default();
         let is_closed = kind == "log" && bases.last() != Some(&base);
         let right = (&file.target, folder.bytes(&file.source).len() as u64, is_closed);
-        same("an exported file", (&file.target, file.size, file.is_closed), right)?;
-        holds("no empty transaction index is exported", kind != "txnindex" || file.size > 0)?;
+        same(
+            "name, size and closed flag of an exported file",
+            (&file.target, file.size, file.is_closed),
+            right,
+        )?;
+        holds(
+            "an empty transaction index must not be exported",
+            kind != "txnindex" || file.size > 0,
+        )?;
     }
     let there = folder.0.iter().filter(|(name, bytes)| {
         !bytes.is_empty() && parts(name).is_some_and(|(_, kind)| kind != "snapshot")
@@ -59,29 +69,31 @@ pub(super) fn is_exported(folder: &Folder, log: &ExportedLog) -> Graded {
         bases.iter().flat_map(|base| ["index", "timeindex"].map(|kind| name(*base, kind)));
     let mut needed = there.map(|(name, _)| name.clone()).chain(indexes);
     let missing = needed.find(|name| log.files.iter().all(|file| file.target != *name));
-    same("what an export leaves behind", missing, None)
+    same("file missing from the export", missing, None)
 }
 
-/// Judges all logs of a broker that was stopped in order.
+/// Verifies all logs of a broker after a clean shutdown.
 pub(super) fn inspect(disk: &SimDisk) -> Graded {
     for log in disk.logs().map_err(Wrong)? {
         let name = log.topic.to_string();
         let mut folder = disk.folder(&name);
-        // Removals are not synced, and power may have gone behind the stop: the next start does them.
+        // Deletions are not synced, so a power loss after the shutdown can undo them. The next
+        // start repeats them.
         let counts = |base| log.files.iter().any(|file| file.target == self::name(base, "log"));
         folder.0.retain(|name, _| {
             parts(name).is_none_or(|(base, kind)| {
                 kind == "snapshot" || (counts(base) && !kind.ends_with(".cleaned"))
             })
         });
-        // It also cuts files to what the checkpoint says, and no export takes more of them.
+        // The next start also truncates files to their checkpointed size, and an export reads no
+        // further.
         for file in &log.files {
             folder.0.entry(file.source.clone()).or_default().truncate(file.size as usize);
         }
         let is_named = |name: &String| log.files.iter().any(|file| file.source == *name);
         folder.0.retain(|name, _| !name.ends_with(".txnindex") || is_named(name));
         inspect_log(&folder, &log)
-            .map_err(|Wrong(what)| Wrong(format!("the files of {name}: {what}")))?;
+            .map_err(|Wrong(what)| Wrong(format!("files of {name}: {what}")))?;
     }
     Ok(())
 }
@@ -91,8 +103,9 @@ fn inspect_log(folder: &Folder, log: &ExportedLog) -> Graded {
     is_exported(folder, log)?;
     let batches = || segments.iter().flat_map(|segment| &segment.batches);
     let Some(last) = batches().next_back() else { return Ok(()) };
-    same("its end", log.log_end, last.end())?;
-    // Where records were deleted or cleaned away the files know more than the batches.
+    same("log end offset", log.log_end, last.end())?;
+    // After record deletion or compaction, the indexes and snapshots cannot be derived from the
+    // batches.
     if log.log_start > 0 || folder.0.contains_key("verdict-cleaned") {
         return Ok(());
     }
@@ -100,19 +113,21 @@ fn inspect_log(folder: &Folder, log: &ExportedLog) -> Graded {
     for segment in &segments {
         let right = segment.batches.iter().filter_map(|batch| producers.add(batch)).flatten();
         let there = folder.bytes(&name(segment.base, "txnindex"));
-        same("aborted transactions", there, &right.collect::<Vec<u8>>())?;
+        same("contents of the transaction index", there, &right.collect::<Vec<u8>>())?;
     }
     if log.id == verdict_core::types::PartitionId::METADATA {
         return Ok(());
     }
     let right = producers.snapshot();
     let there = in_snapshot(folder.bytes(&name(log.log_end, "snapshot")));
-    for producer in there.ok_or_else(|| Wrong("there is no snapshot of its end".to_owned()))? {
-        // Who was forgotten in between has lost its last batch and its coordinator: compared are
-        // id, epoch, time and open transaction.
+    for producer in
+        there.ok_or_else(|| Wrong("no valid producer snapshot at the log end offset".to_owned()))?
+    {
+        // A producer that expired in the meantime has lost its last batch and coordinator epoch.
+        // Compare only the id, epoch, timestamp and open transaction.
         let sure = |entry: &[u8; 46]| [&entry[..10], &entry[26..34], &entry[38..]].concat();
         let right = in_snapshot(&right).into_iter().flatten().find(|it| it[..8] == producer[..8]);
-        same("a producer in the snapshot", Some(sure(producer)), right.map(sure))?;
+        same("producer entry in the snapshot", Some(sure(producer)), right.map(sure))?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What a log's batches say of its producers, in the formats of Apache Kafka's files.
+//! Derives producer state from a log's batches, in Apache Kafka's file formats.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use bytes::BufMut;
 
 use super::Batch;
 
-/// Bytes of a producer in a `.snapshot`, and of a transaction in a `.txnindex`.
+/// The sizes of a producer entry in a `.snapshot` and of an aborted transaction in a `.txnindex`.
 const PRODUCER_BYTES: usize = 46;
 pub(crate) const ABORTED_BYTES: usize = 34;
 
 #[derive(Clone, Copy, Debug)]
 struct Producer {
     epoch: i16,
-    /// Last sequence, last offset and offset delta of its last batch in this epoch.
+    /// The last sequence, last offset and offset delta of the producer's last batch in this epoch.
     last: (i32, i64, i32),
     at_ms: i64,
     coordinator_epoch: i32,
@@ -23,20 +23,22 @@ struct Producer {
 const NEW: Producer =
     Producer { epoch: -1, last: (-1, -1, 0), at_ms: -1, coordinator_epoch: -1, open_since: None };
 
-/// The producers of a log of which all batches are known.
+/// The producer state derived from all batches of a log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Producers(BTreeMap<i64, Producer>);
 
-/// Whether a marker aborts, and its coordinator's epoch.
+/// Returns whether a marker is an abort, and its coordinator epoch. Returns `None` for other
+/// batches.
 fn marker(batch: &Batch) -> Option<(bool, i32)> {
-    // From the end: no headers, a value of six bytes, its length, and the key's type.
+    // From the end: a header count of 0, a six-byte value, its length, and the marker type in the
+    // key.
     let &[kind, _, _, _, a, b, c, d, _] = batch.bytes.last_chunk()?;
     let is_one = batch.header.is_control() && batch.header.record_count > 0;
     is_one.then(|| (kind == 0, i32::from_be_bytes([a, b, c, d])))
 }
 
 impl Producers {
-    /// Takes the next batch; what `.txnindex` gets by it.
+    /// Applies the next batch. Returns the `.txnindex` entry if it aborts a transaction.
     pub(crate) fn add(&mut self, batch: &Batch) -> Option<Vec<u8>> {
         let header = Some(&batch.header).filter(|header| header.has_producer())?;
         let producer = self.0.entry(header.producer_id).or_insert(NEW);
@@ -61,7 +63,7 @@ impl Producers {
         Some(entry)
     }
 
-    /// A `.snapshot` of them.
+    /// Encodes the state as a `.snapshot` file.
     pub(crate) fn snapshot(&self) -> Vec<u8> {
         let mut body = (self.0.len() as i32).to_be_bytes().to_vec();
         for (id, producer) in &self.0 {
@@ -78,7 +80,7 @@ impl Producers {
     }
 }
 
-/// The producers that Apache Kafka reads in a `.snapshot`; `None` when it cannot.
+/// Returns the producer entries of a `.snapshot` file, or `None` if Apache Kafka could not read it.
 pub(crate) fn in_snapshot(bytes: &[u8]) -> Option<&[[u8; PRODUCER_BYTES]]> {
     let (crc, body) = bytes.strip_prefix(&[0, 1])?.split_first_chunk()?;
     let (count, entries) = body.split_first_chunk()?;

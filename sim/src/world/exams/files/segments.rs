@@ -1,4 +1,5 @@
-//! A log's segments as its folder has them, and the indexes that Apache Kafka would write of them.
+//! Parses the segments in a log directory, and computes the indexes that Apache Kafka would write
+//! for them.
 
 use bytes::Bytes;
 use verdict_core::batch::BatchHeader;
@@ -15,7 +16,8 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// All that these bytes are; `None` when they are anything else.
+    /// Parses bytes as a sequence of batches. Returns `None` unless all are complete and have valid
+    /// CRCs.
     pub(crate) fn all(mut bytes: Bytes) -> Option<Vec<Self>> {
         let mut all = Vec::new();
         while !bytes.is_empty() {
@@ -33,7 +35,7 @@ impl Batch {
         self.header.base_offset
     }
 
-    /// The offset behind its last record.
+    /// Returns the offset after the last record.
     pub(crate) fn end(&self) -> i64 {
         self.header.last_offset() + 1
     }
@@ -43,36 +45,41 @@ impl Batch {
     }
 }
 
-/// A segment.
+/// A segment with its parsed batches.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub(crate) base: i64,
     pub(crate) batches: Vec<Batch>,
 }
 
-/// The name of a file that is called after an offset.
+/// Returns the name of a file with the given offset and extension.
 pub(crate) fn name(offset: i64, kind: &str) -> String {
     format!("{offset:020}.{kind}")
 }
 
-/// The offset and the kind in such a name.
+/// Splits such a file name into its offset and extension.
 pub(crate) fn parts(name: &str) -> Option<(i64, &str)> {
     let (offset, kind) = name.split_once('.')?;
     Some((offset.parse().ok()?, kind))
 }
 
 impl Segment {
-    /// All of a folder, in order. They have to be whole batches whose offsets rise.
+    /// Parses all segments of a directory, in order. They must consist of complete batches with
+    /// increasing offsets.
     pub(crate) fn all(folder: &Folder) -> Graded<Vec<Self>> {
         let (mut all, mut end) = (Vec::new(), 0);
         for (name, bytes) in &folder.0 {
             let Some((base, "log")) = parts(name) else { continue };
             let batches = Batch::all(bytes.clone());
-            let batches = batches.ok_or_else(|| Wrong(format!("{name} is not whole batches")))?;
+            let batches = batches.ok_or_else(|| {
+                Wrong(format!("{name} does not consist of complete, valid batches"))
+            })?;
             let spans = batches.iter().map(|batch| (batch.base(), batch.end()));
             for (from, to) in [(base, base)].into_iter().chain(spans) {
                 if from < core::mem::replace(&mut end, to) {
-                    return Err(Wrong(format!("offsets go back to {from} in {name}")));
+                    return Err(Wrong(format!(
+                        "offsets are not increasing at offset {from} in {name}"
+                    )));
                 }
             }
             all.push(Self { base, batches });
@@ -88,13 +95,14 @@ impl Segment {
         self.batches.iter().map(|batch| &batch.bytes[..]).collect::<Vec<_>>().concat().into()
     }
 
-    /// The largest timestamp, and the last offset of the first batch that has it.
+    /// Returns the largest timestamp and the last offset of the first batch that has it.
     pub(crate) fn newest(&self) -> Option<(i64, i64)> {
         let newest = self.batches.iter().rev().max_by_key(|batch| batch.header.max_timestamp)?;
         Some((newest.header.max_timestamp, newest.end() - 1)).filter(|(ms, _)| *ms >= 0)
     }
 
-    /// `.index` and `.timeindex` (`LogSegment.append`, `onBecomeInactiveSegment`).
+    /// Returns the expected `.index` and `.timeindex` (see Kafka's `LogSegment.append` and
+    /// `onBecomeInactiveSegment`).
     pub(crate) fn indexes(&self, interval: u32, is_closed: bool) -> [Vec<u8>; 2] {
         let relative = |offset: i64| ((offset - self.base) as i32).to_be_bytes();
         let (mut offsets, mut times) = (Vec::new(), Vec::new());
@@ -119,7 +127,8 @@ impl Segment {
         [offsets, times]
     }
 
-    /// Its indexes are those. One that was closed and went on has a true entry more in its time index.
+    /// Checks the index files against the expected ones. A segment that was closed and then
+    /// appended to may have an additional valid entry in its time index.
     pub(crate) fn is_indexed(&self, folder: &Folder, interval: u32, is_last: bool) -> Graded {
         let [offsets, times] = self.indexes(interval, !is_last);
         let file = name(self.base, "index");
@@ -135,7 +144,7 @@ impl Segment {
         let file = name(self.base, "timeindex");
         let there = folder.bytes(&file).chunks(12);
         holds(
-            "the times of an index rise",
+            "timestamps in the time index must be increasing",
             there.clone().is_sorted_by(|a, b| a.get(..8) < b.get(..8)),
         )?;
         let there =

@@ -1,4 +1,4 @@
-//! A log is fetched from a broker that goes on, by a process that may be replaced meanwhile.
+//! Imports a log by fetching from a running broker. The copying process may restart in between.
 
 use verdict_core::store::import::{CopiedLog, KafkaLog};
 
@@ -20,9 +20,13 @@ pub(super) fn life(env: &mut Env, log: &KafkaLog, all: &[Segment]) -> Graded {
             changes.into_iter().for_each(|change| folder.change(change));
             copied = CopiedLog::resume(&log, before);
         }
-        same("what is wanted next", copied.next_offset(), segment.base)?;
-        same("a skip to where it is", copied.skip_to(segment.base), Vec::new())?;
-        // An answer may begin with what is there already, and end within a batch.
+        same("next offset to fetch", copied.next_offset(), segment.base)?;
+        same(
+            "file changes from skipping to the current offset",
+            copied.skip_to(segment.base),
+            Vec::new(),
+        )?;
+        // A response may start with a batch that was already copied, and may end inside a batch.
         let known = right.last().and_then(|last| last.batches.last());
         let next = all.get(at + 1).and_then(|next| next.batches.first());
         let known = known.map_or(&[][..], |batch: &Batch| &batch.bytes);
@@ -35,7 +39,11 @@ pub(super) fn life(env: &mut Env, log: &KafkaLog, all: &[Segment]) -> Graded {
     }
     let (mut overtaken, mut left, behind) = (copied.clone(), folder.clone(), kafka::end(all) + 1);
     overtaken.skip_to(behind).into_iter().for_each(|change| left.change(change));
-    same("what retention overtook", (left.0.len(), overtaken.next_offset()), (0, behind))?;
+    same(
+        "file count and next offset after retention overtook the copy",
+        (left.0.len(), overtaken.next_offset()),
+        (0, behind),
+    )?;
 
     let (changes, mut imported) = copied.finish(0);
     changes.into_iter().for_each(|change| folder.change(change));

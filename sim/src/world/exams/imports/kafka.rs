@@ -1,4 +1,4 @@
-//! A log's folder as Apache Kafka writes it, made without the store's code.
+//! Builds a log directory as Apache Kafka writes it, without using the store's code.
 
 use verdict_core::batch::{BatchBuilder, control_batch};
 use verdict_core::types::{Decision, Marker};
@@ -10,7 +10,8 @@ use crate::world::exams::files::{Batch, INDEX_INTERVAL, Producers, Segment, name
 
 pub(super) const EPOCHS: &str = "leader-epoch-checkpoint";
 
-/// Segments of two transactional producers, with the holes of a compaction between some batches.
+/// Generates segments from two transactional producers, with occasional offset gaps as left by
+/// compaction.
 pub(super) fn draw(env: &mut Env) -> Vec<Segment> {
     let (mut all, mut offset, mut count, mut sequences) = (Vec::new(), 0, 0, [0; 2]);
     for _ in 0..=pick(env, 4) {
@@ -45,12 +46,12 @@ pub(super) fn draw(env: &mut Env) -> Vec<Segment> {
     all
 }
 
-/// The offset behind the last record.
+/// Returns the log end offset.
 pub(super) fn end(all: &[Segment]) -> i64 {
     all.last().map_or(0, |last| last.batches.last().map_or(last.base, Batch::end))
 }
 
-/// The leader epochs, with their first offsets.
+/// Returns the leader epochs with their start offsets.
 pub(super) fn epochs(all: &[Segment]) -> Vec<(i32, i64)> {
     let batches = all.iter().flat_map(|segment| &segment.batches);
     let mut epochs: Vec<_> =
@@ -59,7 +60,7 @@ pub(super) fn epochs(all: &[Segment]) -> Vec<(i32, i64)> {
     epochs
 }
 
-/// The files that a stop in order leaves of these segments.
+/// Returns the files that a clean shutdown leaves for these segments.
 pub(super) fn folder(all: &[Segment]) -> Folder {
     let (mut folder, mut producers) = (Folder::default(), Producers::default());
     let mut put = |name: String, bytes: Vec<u8>| drop(folder.0.insert(name, bytes.into()));

@@ -1,5 +1,6 @@
-//! Logs of Apache Kafka's are taken over: from a folder in any state, or fetched. What comes of it is
-//! what a stop in order would have left, and a store starts on it without reading a segment.
+//! Checks the import of Apache Kafka logs, from a directory in any state or by fetching. The result
+//! must equal what a clean shutdown would have left, and a store must start on it without reading a
+//! segment.
 
 mod fetched;
 mod kafka;
@@ -24,7 +25,7 @@ fn pick(env: &mut Env, n: u32) -> u32 {
     env.choices.below(Label::Exam, n)
 }
 
-/// A log comes in each way.
+/// Imports one random log by each method.
 pub(super) fn life(env: &mut Env) -> Graded {
     let all = kafka::draw(env);
     let end = kafka::end(&all) as u32;
@@ -37,13 +38,13 @@ pub(super) fn life(env: &mut Env) -> Graded {
     };
     let folder = kafka::folder(&all);
     let by = |way: &'static str| move |Wrong(what)| Wrong(format!("{way}: {what}"));
-    stopped(env, &log, &all, folder.clone()).map_err(by("after a stop"))?;
-    refused(env, &log, &all, folder.clone()).map_err(by("what cannot come"))?;
-    fetched::life(env, &log, &all).map_err(by("fetched"))?;
-    died(env, log, all, folder).map_err(by("after a death"))
+    stopped(env, &log, &all, folder.clone()).map_err(by("after a clean shutdown"))?;
+    refused(env, &log, &all, folder.clone()).map_err(by("invalid source"))?;
+    fetched::life(env, &log, &all).map_err(by("by fetching"))?;
+    died(env, log, all, folder).map_err(by("after a crash"))
 }
 
-/// A folder that notes from where on batches are read.
+/// A log directory that records the positions from which batches are read.
 struct Watched<'a>(&'a Folder, RefCell<Vec<(String, u64)>>);
 
 impl LogFolder for Watched<'_> {
@@ -66,17 +67,18 @@ impl LogFolder for Watched<'_> {
 }
 
 fn unimported(error: ImportError) -> Wrong {
-    Wrong(format!("it is not imported: {error}"))
+    Wrong(format!("import failed: {error}"))
 }
 
-/// Of a whole folder only the last few batches are read. Indexes that make no sense are made again.
+/// Checks that only the last few batches of a cleanly closed log are read, and that invalid indexes
+/// are rebuilt.
 fn stopped(env: &mut Env, log: &KafkaLog, all: &[Segment], mut folder: Folder) -> Graded {
     let watched = Watched(&folder, RefCell::default());
     describe(log, &watched).map_err(unimported)?;
     let last = all.last().map_or(0, |last| last.base);
     let indexed = folder.bytes(&name(last, "index")).last_chunk().copied().unwrap_or_default();
     let right = vec![(name(last, "log"), u32::from_be_bytes(indexed).into())];
-    same("the batches that are read", watched.1.into_inner(), right)?;
+    same("segment positions that the import read", watched.1.into_inner(), right)?;
     for segment in all {
         let beyond = [[0; 4], (segment.size() as u32).to_be_bytes()].concat();
         let index = folder.bytes(&name(segment.base, "index"));
@@ -98,7 +100,8 @@ fn stopped(env: &mut Env, log: &KafkaLog, all: &[Segment], mut folder: Folder) -
     is_taken_over(env, log, all, (&folder, imported))
 }
 
-/// Nothing is believed from the recovery point on, and the log ends before what is torn.
+/// Checks that all files from the recovery point on are revalidated, and that the log is truncated
+/// before a torn batch.
 fn died(env: &mut Env, mut log: KafkaLog, mut all: Vec<Segment>, mut folder: Folder) -> Graded {
     let first = all.partition_point(|segment| segment.base <= log.log_start) - 1;
     let unsure = first + pick(env, (all.len() - first) as u32) as usize;
@@ -121,12 +124,16 @@ fn died(env: &mut Env, mut log: KafkaLog, mut all: Vec<Segment>, mut folder: Fol
     let imported = describe(&log, &folder).map_err(unimported)?;
     if kafka::end(&all) < log.log_start {
         let told = (imported.log_start, imported.log_end, imported.segments.len());
-        return same("a log that ends before its start", told, (log.log_start, log.log_start, 0));
+        return same(
+            "start, end and segment count of a log truncated below its start offset",
+            told,
+            (log.log_start, log.log_start, 0),
+        );
     }
     is_taken_over(env, &log, &all, (&folder, imported))
 }
 
-/// What would not come along whole does not come, and it is said why.
+/// Checks that a log that cannot be imported completely is rejected with the right error.
 fn refused(env: &mut Env, log: &KafkaLog, all: &[Segment], mut folder: Folder) -> Graded {
     let Some(last) = all.last() else { return Ok(()) };
     let file = name(last.base, "log");
@@ -142,11 +149,11 @@ fn refused(env: &mut Env, log: &KafkaLog, all: &[Segment], mut folder: Folder) -
             ImportError::OldFormat(file)
         }
         how => {
-            // A batch once more, or a part of it.
+            // Append a duplicate batch, or part of one.
             let size = last.batches.first().map_or(0, Batch::size) as usize;
             folder.append(file.clone(), &last.bytes()[..size + 2 - how as usize]);
             ImportError::Damaged { name: file, position: last.size() }
         }
     };
-    same("why", describe(log, &folder).err(), Some(right))
+    same("import error", describe(log, &folder).err(), Some(right))
 }

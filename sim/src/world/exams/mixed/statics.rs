@@ -1,4 +1,5 @@
-//! Static members that come back with the other protocol, and what a member of old is refused.
+//! Static members that rejoin with the other group protocol, and invalid requests from classic
+//! members.
 
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
@@ -6,29 +7,34 @@ use verdict_core::wire::Request;
 use super::{Old, assignment, members, subscription};
 use crate::world::exams::classic::{self, listed};
 use crate::world::exams::consumers::{self, Topic, topics_of};
-use crate::world::exams::desk::{answer, same};
+use crate::world::exams::desk::{request, same};
 use crate::world::exams::offsets::deletion;
 use crate::world::exams::say::text;
 use crate::world::exams::{Desk, Graded, operator};
 
-/// A process of old joins as this instance.
+/// Joins the group as a classic consumer with the given instance id.
 fn of_old(desk: &mut Desk<'_>, group: &str, topic: &str, instance: &str) -> Graded<Old> {
     let version = 1 + desk.pick(3) as i16;
     let mut seat = classic::Seat::new(group, &["range"], "");
     (seat.kind, seat.instance) = ("consumer", Some(instance.to_owned()));
     seat.protocols[0].1 = subscription(version, topic, &[], -1);
-    let told = answer!(desk, 9, JoinGroup(seat.join()));
-    same("a static join of old", told.error_code, 0)?;
+    let told = request!(desk, 9, JoinGroup(seat.join()));
+    same("error code of a static classic member's JoinGroup", told.error_code, 0)?;
     (seat.member, seat.generation) = (told.member_id.as_str().to_owned(), told.generation_id);
     Ok(Old { seat, version, topic: topic.to_owned() })
 }
 
 fn is_stable(desk: &mut Desk<'_>, group: &str, kind: &str) -> Graded {
     let right = ("consumer".to_owned(), "Stable".to_owned(), kind.to_owned());
-    same("a list", listed(desk, group, "", "")?, Some(right))
+    same(
+        "protocol type, state and group type in ListGroups",
+        listed(desk, group, "", "")?,
+        Some(right),
+    )
 }
 
-/// A group goes to the old protocol and back, member by member, and nobody loses a partition.
+/// Downgrades a group to the classic protocol member by member and upgrades it again. No member may
+/// lose a partition.
 pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     let (group, topics) = (desk.name("rolled"), topics_of(desk, &[2, 1])?);
     let new = |member: &str, instance: &str| {
@@ -42,7 +48,11 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     for (seat, (instance, kind)) in seats.iter().zip([("i0", "consumer"), ("i1", "classic")]) {
         seat.leave(desk, -2)?;
         let old = desk.may_fail_a_write(|desk| of_old(desk, &group, &topics[0].0, instance))?;
-        same("its generation", old.seat.generation, epoch)?;
+        same(
+            "generation of a static member that rejoined with the classic protocol",
+            old.seat.generation,
+            epoch,
+        )?;
         old.is_given(desk, &seat.has.values().flatten().copied().collect::<Vec<_>>())?;
         is_stable(desk, &group, kind)?;
         refusals(desk, &old, &topics)?;
@@ -52,7 +62,11 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     desk.may_reopen()?;
     let mut back = new("c", "i0");
     desk.may_fail_a_write(|desk| back.ask(desk, &topics))?;
-    same("what it has again", (&back.has, back.epoch), (&seats[0].has, epoch))?;
+    same(
+        "assignment and epoch of a static member that rejoined with the consumer protocol",
+        (&back.has, back.epoch),
+        (&seats[0].has, epoch),
+    )?;
     is_stable(desk, &group, "consumer")?;
     olds[0].beats(desk, 82)?;
     olds[1].beats(desk, 0)?;
@@ -64,14 +78,18 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     {
         let seat = &mut olds[1].seat;
         (seat.member, seat.instance) = (member.to_owned(), instance.map(str::to_owned));
-        let told = answer!(desk, 5, LeaveGroup(seat.leave()));
-        same("a leave of old", told.members.first().map(|one| one.error_code), Some(right))?;
+        let told = request!(desk, 5, LeaveGroup(seat.leave()));
+        same(
+            "member error code of a classic LeaveGroup",
+            told.members.first().map(|one| one.error_code),
+            Some(right),
+        )?;
     }
-    same("who is left", members(desk, &group)?.len(), 1)?;
+    same("member count after LeaveGroup", members(desk, &group)?.len(), 1)?;
     stays_classic(desk, &topics)
 }
 
-/// These are the same in both kinds of group.
+/// Checks rejections that are the same in classic groups and consumer groups.
 fn refusals(desk: &mut Desk<'_>, old: &Old, topics: &[Topic]) -> Graded {
     let (sync, other) = (old.seat.sync(&[]), Some(text("other")));
     for (wrong, right) in [
@@ -91,7 +109,8 @@ fn refusals(desk: &mut Desk<'_>, old: &Old, topics: &[Topic]) -> Graded {
     old.beats(desk, 0)
 }
 
-/// What an assignor of its own said to a member would be lost in an upgrade.
+/// Checks that a group is not upgraded if an assignment has user data from a custom assignor, which
+/// would be lost.
 fn stays_classic(desk: &mut Desk<'_>, topics: &[Topic]) -> Graded {
     let group = desk.name("own-assignor");
     let old = of_old(desk, &group, &topics[0].0, "i")?;

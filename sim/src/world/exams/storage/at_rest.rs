@@ -1,4 +1,5 @@
-//! A store at rest: its files hold the logs, and all that it says of them follows from the files.
+//! Checks an idle store: its files contain the logs, and everything that it reports is consistent
+//! with the files.
 
 use verdict_core::store::Cleanable;
 use verdict_core::types::PartitionId;
@@ -12,7 +13,7 @@ use crate::world::exams::files::{self, ABORTED_BYTES, Batch, Segment};
 use crate::world::exams::{Graded, Wrong};
 
 impl Bench<'_> {
-    /// Lets the store come to rest, and looks at everything.
+    /// Runs the store until it is idle, then checks all logs.
     pub(super) fn inspect(&mut self) -> Graded {
         self.life.fails_in = None;
         self.rest()?;
@@ -23,42 +24,52 @@ impl Bench<'_> {
         let logs = self.book.persisted.clone();
         for (id, log) in &logs {
             self.inspect_log(*id, log)
-                .map_err(|Wrong(what)| Wrong(format!("{} at rest: {what}", log.topic)))?;
+                .map_err(|Wrong(what)| Wrong(format!("idle log {}: {what}", log.topic)))?;
         }
         if !self.has_lost {
-            same("folders", self.disk.folders().count(), logs.len())?;
+            same("number of log directories", self.disk.folders().count(), logs.len())?;
         }
         self.life.thrift = Thrift::watched();
         Ok(())
     }
 
     fn inspect_log(&mut self, id: PartitionId, log: &Log) -> Graded {
-        same("its range", self.store.log_range(id), Some((log.start, log.end())))?;
+        same("log start and end offset", self.store.log_range(id), Some((log.start, log.end())))?;
         let mut folder = self.disk.folder(&log.folder());
         if self.life.has_failed {
-            // What a failed turn or removal has left goes at the next start.
+            // Files left by a failed turn or deletion are only removed at the next start.
             return (0..3).try_for_each(|_| self.read_any());
         }
-        // Segments that had to stay for a while go when retention looks next.
+        // Segments whose deletion was deferred are deleted by the next retention check.
         if let Some(start) = self.store.retained_from(id, 0, -1, -1, log.end()) {
-            same("what is kept for ever begins", start, log.start)?;
+            same("log start offset with unlimited retention", start, log.start)?;
             self.move_start(id, start);
             self.end_turn()?;
             self.rest()?;
             let before = core::mem::replace(&mut folder, self.disk.folder(&log.folder()));
-            holds("retention has a reason", before != folder)?;
+            holds(
+                "retention must only report a start offset if there are files to delete",
+                before != folder,
+            )?;
         }
         let all = files::in_order(&folder, self.config.index_interval_bytes)?;
         let batches = || all.iter().flat_map(|segment| &segment.batches);
         self.follow((id, log), log.start, batches().filter(|batch| batch.end() > log.start))?;
-        same("its end", batches().next_back().map_or(log.start, Batch::end), log.end())?;
-        holds("what is deleted goes", all.get(1).is_none_or(|second| second.base > log.start))?;
+        same(
+            "end offset of the segment files",
+            batches().next_back().map_or(log.start, Batch::end),
+            log.end(),
+        )?;
+        holds(
+            "segments below the log start offset must be deleted",
+            all.get(1).is_none_or(|second| second.base > log.start),
+        )?;
         for segment in &all {
             let fits = segment.size() <= self.segment_bytes.into() || segment.batches.len() == 1;
-            holds("a segment keeps its size", fits || self.has_lost)?;
+            holds("a segment must not exceed the segment size", fits || self.has_lost)?;
             let markers = segment.batches.iter().filter(|batch| batch.header.is_control());
             let aborted = folder.bytes(&files::name(segment.base, "txnindex")).len();
-            same("aborted transactions", aborted, markers.count() * ABORTED_BYTES)?;
+            same("size of the transaction index", aborted, markers.count() * ABORTED_BYTES)?;
         }
         self.knows(id, log.start, &all)?;
         for _ in 0..4 {
@@ -69,11 +80,11 @@ impl Bench<'_> {
         self.read_twice(id, log, &all)
     }
 
-    /// Sizes and times are those of the segments.
+    /// Checks that the store's sizes and timestamps match the segments.
     pub(crate) fn knows(&mut self, id: PartitionId, start: i64, all: &[Segment]) -> Graded {
-        same("its bytes", self.store.log_bytes(id), all.iter().map(Segment::size).sum())?;
+        same("log size in bytes", self.store.log_bytes(id), all.iter().map(Segment::size).sum())?;
         let newest = all.iter().filter_map(Segment::newest).rev().max_by_key(|(ms, _)| *ms);
-        same("its newest record", self.store.max_timestamp(id), newest)?;
+        same("largest timestamp and its offset", self.store.max_timestamp(id), newest)?;
         for ms in 0..newest.map_or(1, |(ms, _)| ms + 2) {
             let right = all.iter().find_map(|segment| {
                 let batch = segment.batches.iter().find(|it| it.header.max_timestamp >= ms)?;
@@ -82,14 +93,18 @@ impl Bench<'_> {
             match (self.store.offset_for_timestamp(id, ms), right) {
                 (Some(told), Some(right)) if right.contains(&told) => {}
                 (None, None) => {}
-                (told, right) => return Err(Wrong(format!("time {ms}: {right:?}, not {told:?}"))),
+                (told, right) => {
+                    return Err(Wrong(format!(
+                        "offset for timestamp {ms}: expected {right:?}, got {told:?}"
+                    )));
+                }
             }
         }
         Ok(())
     }
 
-    /// Retention takes the oldest segments that are too old or too much. The last one is not asked
-    /// about: that would close it.
+    /// Checks that retention selects the oldest segments that exceed the time or size limit. The
+    /// active segment is excluded, because including it would roll it.
     fn retains(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
         let Some(bound) = self.one_of(&bases(all)) else { return Ok(()) };
         let now_ms = log.batches.len() as i64;
@@ -105,10 +120,15 @@ impl Bench<'_> {
         });
         let right = gone.last().map(|pair| pair[1].base);
         let told = self.store.retained_from(id, now_ms, ms, bytes, bound);
-        same("retention by time and size", (ms, bytes, told), (ms, bytes, right))
+        same(
+            "retention time, retention size and new log start offset",
+            (ms, bytes, told),
+            (ms, bytes, right),
+        )
     }
 
-    /// Closed segments that are decided and old enough may be cleaned.
+    /// Checks that the cleanable segments are the closed ones that are below the last stable offset
+    /// and old enough.
     fn finds_dirt(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
         let Some(bound) = self.one_of(&bases(all)) else { return Ok(()) };
         let old_ms = i64::from(self.pick(2 * log.batches.len() as u32 + 1));
@@ -117,9 +137,9 @@ impl Bench<'_> {
         };
         let count = all.windows(2).take_while(may).count();
         let Some(told) = self.store.cleanable(id, bound, old_ms) else {
-            return same("segments to clean", 0, count);
+            return same("number of cleanable segments", 0, count);
         };
-        holds("there is something to clean", count > 0)?;
+        holds("a cleanable range must contain at least one eligible segment", count > 0)?;
         let (end, cleaned) = (all[count].base, self.cleaned.get(&id).copied().unwrap_or_default());
         let [least, most] = [cleaned.surely, cleaned.maybe].map(|to| to.max(log.start).min(end));
         let first_dirty = told.first_dirty.clamp(least, most);
@@ -134,7 +154,7 @@ impl Bench<'_> {
             dirty_bytes: dirty.iter().map(Segment::size).sum(),
             dirty_since_ms: dirty.first().map_or(-1, |first| first.batches[0].header.max_timestamp),
         };
-        same("what may be cleaned", told, right)
+        same("cleanable range", told, right)
     }
 }
 

@@ -1,4 +1,4 @@
-//! A store on a simulated disk, and what a node does for it.
+//! Drives a store on a simulated disk, in place of a node.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +17,17 @@ use crate::world::Env;
 use crate::world::exams::desk::holds;
 use crate::world::exams::{Graded, Wrong};
 
-/// More operations than anything here takes.
+/// An upper bound on the steps of any operation in these tests.
 const STEPS_MAX: u32 = 20_000;
 
-/// How far a log is cleaned: at least, and at most.
+/// Lower and upper bounds on the offset up to which a log is compacted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cleaned {
     pub(super) surely: i64,
     pub(super) maybe: i64,
 }
 
-/// What a store has said and done since it began.
+/// The events and I/O of a store since it started.
 #[derive(Debug, Default)]
 pub(crate) struct Life {
     pub(crate) found: BTreeMap<PartitionId, RecoveredLog>,
@@ -36,19 +36,19 @@ pub(crate) struct Life {
     pub(super) is_recovered: bool,
     pub(super) is_stopped: bool,
     pub(super) reads: BTreeMap<ReadId, Result<Batches, StorageError>>,
-    /// Whether the last cleaning came to its end.
+    /// Whether the last compaction completed successfully.
     pub(super) cleaned: Option<bool>,
-    /// An operation has failed; one that was to make something durable.
+    /// Whether an operation has failed, and whether one that makes data durable has.
     pub(super) has_failed: bool,
     pub(super) sync_failed: bool,
-    /// Checkpoints take longer than this life.
+    /// Whether due checkpoints are ignored, as if they took longer than this incarnation.
     pub(super) is_slow: bool,
-    /// So many changes of files from now one fails.
+    /// The number of modifying file operations that succeed before one fails.
     pub(super) fails_in: Option<u32>,
     under_way: Vec<(u64, Lane)>,
 }
 
-/// A store with all that is around it.
+/// A store with its disk and the model of its logs.
 pub(crate) struct Bench<'e> {
     env: &'e mut Env,
     pub(crate) store: Store,
@@ -58,20 +58,21 @@ pub(crate) struct Bench<'e> {
     pub(super) segment_bytes: u32,
     pub(super) book: Book,
     pub(super) cleaned: BTreeMap<PartitionId, Cleaned>,
-    /// A turn that the next start has to find.
+    /// The last persisted turn, which the next start must recover.
     pub(super) promised: Option<TurnId>,
-    /// Numbers for topic ids and the contents of records.
+    /// A counter for topic ids and record contents.
     pub(super) made: u32,
     pub(super) now_us: u64,
-    /// Turns or checkpoints were lost: folders may be nobody's, and limits were unknown for a while.
+    /// Whether turns or checkpoints were lost. Directories may then be orphaned, and segment limits
+    /// were temporarily unknown.
     pub(super) has_lost: bool,
-    /// A log that is ours although the book does not have it.
+    /// A log that belongs to the store although it is not in the model.
     pub(super) adopted: Option<PartitionId>,
     profile: Profile,
 }
 
 impl<'e> Bench<'e> {
-    /// A store that has begun to read this disk.
+    /// Starts a store on the disk, without waiting for recovery.
     pub(crate) fn new(env: &'e mut Env, config: StoreConfig, disk: SimDisk) -> Self {
         let mut store = Store::new(config);
         store.start();
@@ -94,7 +95,7 @@ impl<'e> Bench<'e> {
         }
     }
 
-    /// Lets the store read a log that somebody else has put there.
+    /// Recovers a log that was put on the disk from outside, such as by an import.
     pub(crate) fn open(&mut self, id: PartitionId) -> Graded {
         (self.adopted, self.life.is_slow) = (Some(id), true);
         self.settle()
@@ -116,9 +117,9 @@ impl<'e> Bench<'e> {
         Now { at: Timestamp(self.now_us), wall_ms: 0 }
     }
 
-    /// The store is gone, and another one is about to read the disk.
+    /// Crashes the store and starts a new one, without waiting for recovery.
     pub(super) fn die(&mut self, loses_power: bool) {
-        self.say(|| format!("dies; power is lost: {loses_power}"));
+        self.say(|| format!("crashes (power loss: {loses_power})"));
         let die = if loses_power { SimDisk::crash } else { SimDisk::kill };
         die(&mut self.disk, &mut self.env.choices);
         self.life = Life::default();
@@ -126,7 +127,7 @@ impl<'e> Bench<'e> {
         self.store.start();
     }
 
-    /// Takes all that the store has to say.
+    /// Handles all pending events, jobs and file operations of the store.
     pub(super) fn poll(&mut self) -> Graded {
         for _ in 0..STEPS_MAX {
             self.store.flush();
@@ -138,7 +139,7 @@ impl<'e> Bench<'e> {
                 return self.submit();
             }
         }
-        Err(Wrong("the store does not stop talking".to_owned()))
+        Err(Wrong("step limit exceeded: the store keeps emitting events".to_owned()))
     }
 
     fn submit(&mut self) -> Graded {
@@ -173,7 +174,7 @@ impl<'e> Bench<'e> {
             }
             StoreEvent::TurnsFailed { from, error } => {
                 let may = self.life.has_failed || error == StorageError::JournalFull;
-                holds("no turn fails without a reason", may)?;
+                holds("a turn must not fail without an I/O error or a full journal", may)?;
                 self.book.fail(from);
             }
             StoreEvent::LogRecovered(log) => drop(self.life.found.insert(log.id, *log)),
@@ -200,7 +201,7 @@ impl<'e> Bench<'e> {
         Ok(())
     }
 
-    /// The next operation ends; `false` when none is under way.
+    /// Completes the next file operation. Returns `false` if none is in flight.
     pub(super) fn step(&mut self) -> Graded<bool> {
         self.poll()?;
         let under_way = &mut self.life.under_way;
@@ -216,7 +217,7 @@ impl<'e> Bench<'e> {
             if error.is_some_and(|error| error != FileError::NotFound) {
                 self.life.has_failed = true;
                 self.life.thrift.is_watched = false;
-                // Once the first checkpoint file has its name there is no other try either.
+                // After the first checkpoint file has been renamed, a failure is also fatal.
                 self.life.sync_failed |= op.name() == "Rename" && op.path().contains(".copy");
                 self.life.sync_failed |= op.name().contains("Sync") && error == Some(FileError::Io);
             }
@@ -225,22 +226,22 @@ impl<'e> Bench<'e> {
         self.poll().map(|()| true)
     }
 
-    /// Operations end until this holds, or none is left.
+    /// Completes file operations until the condition holds or none is in flight.
     pub(super) fn until(&mut self, holds: impl Fn(&Life) -> bool) -> Graded {
         for _ in 0..STEPS_MAX {
             if holds(&self.life) || !self.step()? {
                 return Ok(());
             }
         }
-        Err(Wrong("the store does not leave its disk alone".to_owned()))
+        Err(Wrong("step limit exceeded: the store keeps submitting file operations".to_owned()))
     }
 
-    /// All that is under way ends.
+    /// Completes all file operations in flight.
     pub(crate) fn settle(&mut self) -> Graded {
         self.until(|_| false)
     }
 
-    /// Time passes until the store has nothing left to do: a checkpoint has everything.
+    /// Advances the time until the store is idle, which means that a checkpoint covers everything.
     pub(super) fn rest(&mut self) -> Graded {
         for _ in 0..10 {
             self.settle()?;
@@ -248,7 +249,7 @@ impl<'e> Bench<'e> {
             self.now_us = self.now_us.max(at.0);
             self.tick();
         }
-        Err(Wrong("the store does not come to rest".to_owned()))
+        Err(Wrong("the store did not become idle".to_owned()))
     }
 
     pub(super) fn tick(&mut self) {

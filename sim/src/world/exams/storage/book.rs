@@ -1,4 +1,4 @@
-//! What the logs hold, turn by turn, as whoever appends has written it down.
+//! A model of the contents of the logs after each turn.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -10,19 +10,19 @@ use verdict_core::types::{PartitionId, TopicPartition};
 
 use crate::world::exams::files::Batch;
 
-/// A log.
+/// The model of one log.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     pub(super) topic: TopicPartition,
     pub(super) start: i64,
-    /// All that it ever had.
+    /// All batches ever appended, including deleted and compacted ones.
     pub(super) batches: Vec<Rc<Batch>>,
 }
 
-/// All logs.
+/// The models of all logs.
 pub(super) type Logs = BTreeMap<PartitionId, Rc<Log>>;
 
-/// The topic whose logs are cleaned, and have no markers.
+/// The compacted topic. Its logs have no transaction markers.
 pub(super) const COMPACTED: &str = "compacted";
 
 impl Log {
@@ -38,18 +38,19 @@ impl Log {
         self.topic.topic.as_str() == COMPACTED
     }
 
-    /// The batches from the one that holds this offset on.
+    /// Returns the batches, starting with the one that contains the offset.
     pub(super) fn from(&self, offset: i64) -> impl Iterator<Item = &Batch> {
         self.batches.iter().map(Rc::as_ref).filter(move |batch| batch.end() > offset)
     }
 
-    /// Whether a later batch below `end` has all keys of this one: batches of as many records do.
+    /// Returns whether a later batch below `end` has all keys of this one. Batches with the same
+    /// record count have the same keys.
     pub(super) fn supersedes(&self, batch: &Batch, end: i64) -> bool {
         let mut later = self.from(batch.end()).take_while(|later| later.end() <= end);
         later.any(|later| later.header.record_count == batch.header.record_count)
     }
 
-    /// Each marker from this offset on aborts a transaction.
+    /// Returns one aborted transaction for each marker from the offset on.
     pub(super) fn aborted(&self, offset: i64) -> impl Iterator<Item = AbortedTxn> {
         self.from(offset).filter(|batch| batch.header.is_control()).map(|marker| AbortedTxn {
             producer_id: marker.header.producer_id,
@@ -59,7 +60,8 @@ impl Log {
         })
     }
 
-    /// What a node says of it when it ends here. The store does not look into the bytes.
+    /// Returns the snapshot that a node would provide at this offset. Its bytes are opaque to the
+    /// store.
     pub(super) fn snapshot(&self, offset: i64) -> LogSnapshot {
         let below = self.from(0).take_while(|batch| batch.end() <= offset);
         let mut leader_epochs: Vec<_> =
@@ -69,22 +71,22 @@ impl Log {
     }
 }
 
-/// The logs after each turn of a life.
+/// The state of the logs after each turn of an incarnation.
 #[derive(Debug, Default)]
 pub(super) struct Book {
-    /// With all that was appended.
+    /// The logs with all appends applied.
     pub(super) newest: Logs,
-    /// With what is persisted.
+    /// The logs as of the last persisted turn.
     pub(super) persisted: Logs,
-    /// As the life found them.
+    /// The logs as recovered at the start of the incarnation.
     first: Logs,
     turns: BTreeMap<TurnId, Logs>,
-    /// What failed may be there after a death, as long as nothing else came in its place.
+    /// Failed turns, which may be recovered after a crash unless they have been overwritten.
     failed: BTreeMap<TurnId, Logs>,
 }
 
 impl Book {
-    /// Of a life that found these.
+    /// Creates the model for an incarnation that recovered these logs.
     pub(super) fn new(logs: Logs) -> Self {
         Self { newest: logs.clone(), persisted: logs.clone(), first: logs, ..Self::default() }
     }
@@ -93,13 +95,13 @@ impl Book {
         self.turns.insert(turn, self.newest.clone());
     }
 
-    /// The logs when this turn is the last one that counts.
+    /// Returns the logs as of the given turn.
     pub(super) fn after(&self, turn: TurnId) -> Logs {
         let last = self.turns.range(..=turn).next_back().map(|(_, logs)| logs);
         self.failed.get(&turn).or(last).unwrap_or(&self.first).clone()
     }
 
-    /// The last turn up to this one that changed something, if this life made it.
+    /// Returns the last turn of this incarnation, up to the given one, that changed something.
     pub(super) fn last(&self, turn: TurnId) -> Option<TurnId> {
         self.turns.range(..=turn).next_back().map(|(turn, _)| *turn)
     }

@@ -1,4 +1,5 @@
-//! What one thing costs when a store at rest does nothing else: each setting does what it says.
+//! Checks the I/O that a single operation causes on an otherwise idle store, to verify that each
+//! config has its documented effect.
 
 use verdict_core::store::Durability;
 
@@ -9,11 +10,11 @@ use crate::world::exams::Graded;
 use crate::world::exams::desk::{holds, same};
 use crate::world::exams::files::{self, Segment};
 
-/// What the cache counts for a batch besides its bytes.
+/// The cache's accounting overhead per batch, in bytes.
 const AROUND_A_CACHED_BATCH: u64 = 512;
 
 impl Bench<'_> {
-    /// One batch goes where the settings say, when they say.
+    /// Checks that one batch is written where and when the configuration requires.
     pub(super) fn one_batch(&mut self) -> Graded {
         let Some((id, log)) = self.any_log() else { return Ok(()) };
         let (folder, config) = (log.folder(), self.config);
@@ -25,7 +26,7 @@ impl Bench<'_> {
         let limit_ms = age_ms + 2 - i64::from(self.pick(4));
         self.store.set_segment_limits(id, self.segment_bytes, limit_ms);
         self.tick();
-        same("what an idle store waits for", self.store.next_timeout(), None)?;
+        same("next timeout of an idle store", self.store.next_timeout(), None)?;
         let batch = self.batch(size, at_ms);
         self.append(id, batch)?;
         self.end_turn()?;
@@ -39,43 +40,48 @@ impl Bench<'_> {
             || (first.header.max_timestamp >= 0 && age_ms > limit_ms);
         let is_placed = size >= config.place_bytes_min;
         let is_journaled = thrift.journal_bytes >= FRAME_HEADER + AROUND_A_BATCH + size;
-        same("whether the journal has a batch", is_journaled, !is_placed)?;
+        same("whether the batch was written to the journal", is_journaled, !is_placed)?;
         let is_cached = size + AROUND_A_CACHED_BATCH <= config.cache_bytes;
         let told = self.store.peek(id, log.end(), i64::MAX, 0);
-        same("whether memory has it", told.is_some(), is_cached)?;
+        same("whether the batch is cached", told.is_some(), is_cached)?;
         let is_written = is_placed || rolls || !is_cached || size >= config.write_behind_bytes;
         let file = files::name(if rolls { log.end() } else { active.base }, "log");
         let right = is_written.then_some(file.as_str());
-        same("where it is written at once", thrift.written_in(&folder).next(), right)?;
+        same("segment file that is written immediately", thrift.written_in(&folder).next(), right)?;
         let is_named = is_placed && rolls && config.durability == Durability::Fsync;
-        same("folders that are synced for it", thrift.folder_syncs, is_named.into())?;
-        same("checkpoints before their time", thrift.checkpoints, 0)?;
+        same("number of directory syncs for the batch", thrift.folder_syncs, is_named.into())?;
+        same("number of checkpoints before the checkpoint interval", thrift.checkpoints, 0)?;
 
         self.rest()?;
-        same("checkpoints in their time", self.life.thrift.checkpoints, 1)?;
+        same(
+            "number of checkpoints after the checkpoint interval",
+            self.life.thrift.checkpoints,
+            1,
+        )?;
         let after = self.disk.folder(&folder);
         let snapshots = after.0.keys().filter(|name| name.ends_with(".snapshot"));
-        same("snapshots that are kept", snapshots.count(), 2)?;
+        same("number of retained snapshots", snapshots.count(), 2)?;
         let cached = self.book.persisted.iter().flat_map(|(id, log)| {
             log.from(log.start).filter_map(|it| self.store.peek(*id, it.base(), it.end(), 0))
         });
         let cached: u64 = cached.map(|bytes| bytes as u64 + AROUND_A_CACHED_BATCH).sum();
-        holds("the cache keeps its size", cached <= config.cache_bytes)?;
+        holds("the cache must not exceed its size limit", cached <= config.cache_bytes)?;
         let mut written = self.life.thrift.written_in(&folder);
         let again =
             written.find(|name| before.0.get(*name).is_some_and(|it| it == after.bytes(name)));
-        same("what is written as it was", again, None)
+        same("file that was rewritten with unchanged contents", again, None)
     }
 
-    /// A cleaning that nothing disturbs comes to its end, and joins segments that fit into one.
+    /// Checks that an undisturbed compaction completes, and merges adjacent segments that fit in
+    /// one.
     pub(super) fn one_cleaning(&mut self) -> Graded {
         let Some((id, end)) = self.begin_cleaning() else { return Ok(()) };
         let folder = self.book.persisted[&id].folder();
         let before = Segment::all(&self.disk.folder(&folder))?;
-        holds("a cleaning has begun", self.store.is_cleaning())?;
+        holds("compaction must be in progress after it was started", self.store.is_cleaning())?;
         self.settle()?;
         same(
-            "how a cleaning ends",
+            "compaction result and in-progress flag",
             (self.life.cleaned, self.store.is_cleaning()),
             (Some(true), false),
         )?;
@@ -85,25 +91,29 @@ impl Bench<'_> {
             let next =
                 before.iter().filter(|it| (pair[0].base + 1..=pair[1].base).contains(&it.base));
             let joined = pair[0].size() + next.map(Segment::size).max().unwrap_or(0);
-            holds("segments that fit into one are joined", joined > self.segment_bytes.into())?;
+            holds(
+                "compaction must merge adjacent segments that fit in one",
+                joined > self.segment_bytes.into(),
+            )?;
         }
         self.inspect()
     }
 
-    /// Turns that wait go into one write, and a checkpoint begins when half of the journal is used.
+    /// Checks that queued turns are combined into one write, and that a checkpoint starts when half
+    /// of the journal is used.
     pub(super) fn many_turns(&mut self) -> Graded {
         let Some((id, log)) = self.any_log() else { return Ok(()) };
         let config = self.config;
-        same("the largest turn", self.store.max_turn_bytes(), config.journal_bytes)?;
+        same("maximum turn size", self.store.max_turn_bytes(), config.journal_bytes)?;
         if config.place_bytes_min < u64::MAX || config.journal_bytes > 4_000 {
             return Ok(());
         }
-        // The last checkpoint may have begun before the last turn.
+        // The last checkpoint may have started before the last turn.
         self.move_start(id, log.start);
         self.end_turn()?;
         self.rest()?;
         self.life.thrift.checkpoints = 0;
-        // Each turn is an eighth of a file.
+        // Each turn is one eighth of a journal file.
         let turn = config.journal_bytes / 8;
         for round in 1..=3 {
             for _ in 0..4 {
@@ -115,22 +125,27 @@ impl Bench<'_> {
             let before = self.life.thrift.journal_bytes;
             self.step()?;
             let right = (config.journal_write_bytes / turn).clamp(1, 3) * turn;
-            same("the write of three turns", self.life.thrift.journal_bytes - before, right)?;
+            same(
+                "size of the journal write for three queued turns",
+                self.life.thrift.journal_bytes - before,
+                right,
+            )?;
             self.settle()?;
-            same("whether a checkpoint came", self.life.thrift.checkpoints > 0, round == 3)?;
+            same("whether a checkpoint was started", self.life.thrift.checkpoints > 0, round == 3)?;
         }
         Ok(())
     }
 
-    /// A stop leaves what can be exported, and the start behind it reads no segment and changes no log.
+    /// Checks that a clean shutdown leaves exportable logs, and that the next start reads no
+    /// segment and modifies no log.
     pub(super) fn stop_and_start(&mut self) -> Graded {
         self.stop()?;
         let exported = self.disk.logs().map_err(crate::world::exams::Wrong)?;
-        same("exported logs", exported.len(), self.book.persisted.len())?;
+        same("number of exported logs", exported.len(), self.book.persisted.len())?;
         for (told, (id, log)) in exported.iter().zip(&self.book.persisted) {
             let epoch = log.batches.last().map_or(-1, |last| last.header.partition_leader_epoch);
             same(
-                "an exported log",
+                "id, start, end, leader epoch and damage flag of an exported log",
                 (told.id, told.log_start, told.log_end, told.leader_epoch, told.is_damaged),
                 (*id, log.start, log.end(), epoch, false),
             )?;
@@ -139,6 +154,10 @@ impl Bench<'_> {
         self.die(false);
         self.come_back()?;
         let Thrift { reads, touched, checkpoints, .. } = &self.life.thrift;
-        same("what a start does after a stop", (*reads, touched, *checkpoints), (0, &None, 1))
+        same(
+            "segment reads, modified log file and checkpoints of a start after a clean shutdown",
+            (*reads, touched, *checkpoints),
+            (0, &None, 1),
+        )
     }
 }

@@ -1,8 +1,9 @@
-//! Exams of the store alone, without a broker around it.
+//! Randomized model tests of the store, without a broker.
 //!
-//! Behind a broker a store reads files a megabyte at a time and has an index entry every 4 KiB, so a
-//! short run meets few of its limits. Here every limit is a few batches, and is met to the byte. The
-//! examiner writes down what it appends ([`book`]), and compares answers and files with that.
+//! Inside a broker the store reads files a megabyte at a time and writes an index entry every 4
+//! KiB, so a short run reaches few of its limits. Here every limit is a few batches and is reached
+//! exactly. The test records what it appends in a model ([`book`]) and compares read results and
+//! files with it.
 
 mod at_rest;
 mod bench;
@@ -24,7 +25,7 @@ use crate::choices::{Choices, Label};
 use crate::disk::SimDisk;
 use crate::world::Env;
 
-/// A store with drawn settings and two logs.
+/// Creates a store with a random configuration and two logs.
 fn draw(env: &mut Env) -> Graded<Bench<'_>> {
     let mut of = |all: &[u64]| all[env.choices.below(Label::Exam, all.len() as u32) as usize];
     let config = StoreConfig {
@@ -51,7 +52,7 @@ fn draw(env: &mut Env) -> Graded<Bench<'_>> {
 }
 
 impl Bench<'_> {
-    /// Turns, reads and a cleaning, all beside each other, and left in their midst.
+    /// Runs turns, reads and compaction concurrently, and returns while they are still in flight.
     fn work(&mut self) -> Graded {
         for _ in 0..=self.pick(8) {
             self.turn()?;
@@ -67,7 +68,7 @@ impl Bench<'_> {
     }
 }
 
-/// Nothing goes wrong, and everything has its price; in the end records are damaged.
+/// Runs without faults and checks the I/O cost of operations. Ends by corrupting records.
 pub(super) fn good_days(env: &mut Env) -> Graded {
     let mut bench = draw(env)?;
     for _ in 0..3 {
@@ -84,7 +85,7 @@ pub(super) fn good_days(env: &mut Env) -> Graded {
     bench.damage_records()
 }
 
-/// Operations fail, the store dies, and files that it can do without are harmed.
+/// Injects I/O errors, crashes, and damage to files that the store can rebuild.
 pub(super) fn bad_days(env: &mut Env) -> Graded {
     let mut bench = draw(env)?;
     for _ in 0..4 {
@@ -96,13 +97,13 @@ pub(super) fn bad_days(env: &mut Env) -> Graded {
         let loses_power = bench.pick(3) > 0;
         bench.restart(loses_power)?;
     }
-    // Every life of a broker has a turn.
+    // Every incarnation of a broker writes at least one turn.
     bench.turn()?;
     bench.inspect()?;
     bench.stop_and_start()
 }
 
-/// The checkpoint is lost again and again.
+/// Repeatedly loses the checkpoint.
 pub(super) fn without_checkpoints(env: &mut Env) -> Graded {
     let mut bench = draw(env)?;
     for _ in 0..3 {
@@ -116,7 +117,7 @@ pub(super) fn without_checkpoints(env: &mut Env) -> Graded {
         } else if !bench.restart_without_checkpoint()? {
             return Ok(());
         }
-        // Files that are not the log's any more go at a start that has a checkpoint.
+        // Obsolete files are deleted only by a start that has a checkpoint.
         bench.die(false);
         bench.come_back()?;
         bench.disk.write_back();
@@ -124,8 +125,9 @@ pub(super) fn without_checkpoints(env: &mut Env) -> Graded {
     bench.inspect()
 }
 
-/// Power takes frames out of both files of a journal whose frames are whole sectors: so those of the
-/// next life often end just where one of the last life begins, which must not count.
+/// Loses frames from both journal files in a power loss. Frames are whole sectors here, so a frame
+/// of the next incarnation often ends exactly where a stale frame begins. Recovery must ignore the
+/// stale frame.
 pub(super) fn lost_frames(env: &mut Env) -> Graded {
     const SECTOR: u64 = 512;
     let (durability, journal_bytes) = (Durability::Os, 3 * SECTOR);
@@ -138,7 +140,8 @@ pub(super) fn lost_frames(env: &mut Env) -> Graded {
     for (loses_power, turns) in [(true, 3), (false, 1 + bench.pick(3))] {
         bench.life.is_slow = true;
         for nth in 0..turns {
-            // Mostly long ones before, and short ones after: then their numbers catch up.
+            // Mostly long frames before the power loss and short ones after it, so that the turn
+            // ids catch up.
             let sectors = 1 + u64::from(nth < 2 && (bench.pick(4) > 0) == loses_power);
             let batch = bench.batch((sectors * SECTOR - FRAME_HEADER - AROUND_A_BATCH) as u32, 0);
             bench.append(id, batch)?;

@@ -1,4 +1,4 @@
-//! Reads: what comes is what was appended, and as much of it as was asked for.
+//! Checks that reads return the appended batches, within the requested limits.
 
 use bytes::Bytes;
 use verdict_core::store::{Batches, ReadOutcome, StorageError, Wanted};
@@ -12,7 +12,7 @@ use crate::world::exams::files::{Batch, Segment};
 use crate::world::exams::{Graded, Wrong};
 
 impl Bench<'_> {
-    /// Reads, and waits for it.
+    /// Starts a read and waits for its result.
     pub(super) fn read(
         &mut self,
         id: PartitionId,
@@ -24,27 +24,36 @@ impl Bench<'_> {
             ReadOutcome::Error(error) => Ok(Err(error)),
             ReadOutcome::Pending(read) => {
                 self.until(|life| life.reads.contains_key(&read))?;
-                self.life.reads.remove(&read).ok_or_else(|| Wrong("a read does not end".to_owned()))
+                self.life
+                    .reads
+                    .remove(&read)
+                    .ok_or_else(|| Wrong("read did not complete".to_owned()))
             }
         }
     }
 
-    /// The batches of an answer, with those that it left in their file.
+    /// Returns the batches of a read result, including those in a zero-copy file region.
     pub(super) fn batches(&self, id: PartitionId, found: &Batches) -> Graded<Vec<Batch>> {
         let mut bytes = Vec::new();
         if let Some(run) = found.unread.and_then(|place| self.store.file_run(id, place)) {
-            holds("little is not left in a file", run.length >= self.config.unread_bytes_min)?;
+            holds(
+                "a zero-copy region must not be smaller than unread_bytes_min",
+                run.length >= self.config.unread_bytes_min,
+            )?;
             bytes.extend(self.disk.as_read(&run.path, run.position, run.length).unwrap_or(&[]));
         }
         found.parts.iter().for_each(|part| bytes.extend_from_slice(part));
-        same("the bytes of an answer", found.bytes(), bytes.len())?;
+        same("size of the read result", found.bytes(), bytes.len())?;
         let batches = Batch::all(Bytes::from(bytes));
-        let batches = batches.ok_or_else(|| Wrong("an answer is not whole batches".to_owned()))?;
-        same("the end of an answer", found.end, batches.last().map_or(0, Batch::end))?;
+        let batches = batches.ok_or_else(|| {
+            Wrong("read result does not consist of complete, valid batches".to_owned())
+        })?;
+        same("end offset of the read result", found.end, batches.last().map_or(0, Batch::end))?;
         Ok(batches)
     }
 
-    /// These are the log's batches from an offset on, but for what a cleaning may have taken.
+    /// Checks that these are the log's batches from the offset on, except for those that compaction
+    /// may have removed.
     pub(super) fn follow<'b>(
         &self,
         (id, log): (PartitionId, &Log),
@@ -55,8 +64,11 @@ impl Bench<'_> {
         let mut right = log.from(offset);
         for told in told {
             let next = right.find(|next| *next == told || !log.supersedes(next, cleaned.maybe));
-            same("the next batch", Some(&told.header), next.map(|next| &next.header))?;
-            holds("what is superseded is cleaned away", !log.supersedes(told, cleaned.surely))?;
+            same("header of the next batch", Some(&told.header), next.map(|next| &next.header))?;
+            holds(
+                "compaction must remove superseded batches",
+                !log.supersedes(told, cleaned.surely),
+            )?;
         }
         Ok(())
     }
@@ -72,7 +84,7 @@ impl Bench<'_> {
         }
     }
 
-    /// Reads something while anything may be under way.
+    /// Checks a random read while other operations may be in flight.
     pub(super) fn read_any(&mut self) -> Graded {
         let Some((id, _)) = self.any_log() else { return Ok(()) };
         let Some(log) = self.book.persisted.get(&id).cloned() else { return Ok(()) };
@@ -80,13 +92,14 @@ impl Bench<'_> {
         let told = self.read(id, wanted)?;
         let now = self.book.persisted.get(&id);
         let Some(now) = now.filter(|now| now.start <= wanted.offset) else { return Ok(()) };
-        let found = told.map_err(|error| Wrong(format!("{wanted:?} is not read: {error}")))?;
+        let found = told.map_err(|error| Wrong(format!("failed to read {wanted:?}: {error}")))?;
         let told = self.batches(id, &found)?;
-        same("whether there is something", told.is_empty(), wanted.offset == log.end())?;
+        same("whether the read result is empty", told.is_empty(), wanted.offset == log.end())?;
         self.follow((id, now), wanted.offset, &told)
     }
 
-    /// What was checked once is sent from its file, unread, where the places of all batches are kept.
+    /// Checks that a segment that has been validated once is then served zero-copy, in a
+    /// configuration that keeps the positions of all batches.
     pub(super) fn read_twice(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
         let least = self.config.unread_bytes_min;
         let Some(segment) = self.one_of(all).filter(|it| it.base >= log.start) else {
@@ -96,7 +109,7 @@ impl Bench<'_> {
             return Ok(());
         }
         let wanted = Wanted::all(segment.base, log.end(), 100 * UNIT);
-        holds("a segment is read", self.read(id, wanted)?.is_ok())?;
+        holds("reading a whole segment must succeed", self.read(id, wanted)?.is_ok())?;
         let end = segment.batches.last().map(Batch::end);
         segment.batches.iter().try_for_each(|batch| {
             let wanted = Wanted { offset: batch.base(), may_be_unread: true, ..wanted };
@@ -104,11 +117,11 @@ impl Bench<'_> {
                 ReadOutcome::Ready(found) => found.unread.map(|_| found.end),
                 _ => None,
             };
-            same("how far it is left in its file at once", told, end)
+            same("end offset of the immediate zero-copy result", told, end)
         })
     }
 
-    /// Reads something of a log at rest, whose files say what the answer is.
+    /// Checks a random read of an idle log against the exact result derived from its files.
     pub(super) fn read_exactly(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
         let wanted = self.any_wanted(log);
         let is_wanted = |batch: &&Batch| batch.end() > wanted.offset;
@@ -128,28 +141,37 @@ impl Bench<'_> {
         let peeked = self.store.peek(id, wanted.offset, wanted.bound, wanted.max_bytes);
         if let Some(peeked) = peeked {
             let all: u64 = there().map(Batch::size).sum();
-            same("what a read would bring", peeked as u64, all.min(most.max(first)))?;
+            same("size returned by peek", peeked as u64, all.min(most.max(first)))?;
         }
         let reads = self.life.thrift.reads;
-        let found = self.read(id, wanted)?.map_err(|error| Wrong(format!("a read: {error}")))?;
+        let found =
+            self.read(id, wanted)?.map_err(|error| Wrong(format!("read failed: {error}")))?;
         holds(
-            "no file is read for nothing",
+            "a read with a size limit of 0 must not read a file",
             most > 0 || first == 0 || reads == self.life.thrift.reads,
         )?;
         let told = self.batches(id, &found)?;
-        // Memory has one index entry in 16, and a file is read no further ahead than those lie apart.
+        // Only one in 16 index entries is kept in memory, and read-ahead is limited to the distance
+        // between them.
         if segment.is_some_and(|it| it.size() > 16 * u64::from(self.config.index_interval_bytes)) {
             right.truncate(told.len().max(1));
         }
         if found.unread.is_some() {
-            holds("who looks into batches gets them", wanted.may_be_unread)?;
-            // It may end early, where the next one can begin unread.
+            holds(
+                "a zero-copy region must only be returned if the request allows it",
+                wanted.may_be_unread,
+            )?;
+            // The read may end early, at a position from which the next one can be zero-copy.
             right.truncate(told.len());
         } else if wanted.may_be_unread && !log.is_compacted() {
             let is_little = (found.bytes() as u64) < self.config.unread_bytes_min;
-            holds("much is left in its file", is_little)?;
+            holds("a result of at least unread_bytes_min must be zero-copy", is_little)?;
         }
-        same("what is read", (wanted, told.iter().map(Batch::base).collect()), (wanted, right))?;
+        same(
+            "request and base offsets of the returned batches",
+            (wanted, told.iter().map(Batch::base).collect()),
+            (wanted, right),
+        )?;
         self.follow((id, log), wanted.offset, &told)
     }
 }

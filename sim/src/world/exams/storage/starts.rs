@@ -1,4 +1,5 @@
-//! Deaths and starts: what a start finds, also when files were lost or damaged meanwhile.
+//! Checks recovery after crashes, including when files were lost or damaged while the store was
+//! down.
 
 use bytes::Bytes;
 use verdict_core::store::import::CHECKPOINT_FILES;
@@ -12,23 +13,24 @@ use crate::world::exams::files::{self, Segment};
 use crate::world::exams::{Graded, Wrong};
 
 impl Bench<'_> {
-    /// The store has read its disk: the logs are those after some turn, and none is lost that was
-    /// promised.
+    /// Checks a completed recovery: the logs must match the model after some turn, and no
+    /// acknowledged turn may be lost.
     pub(super) fn recovered(&mut self) -> Graded {
         let last = self.store.turns().1;
-        holds("what was persisted is there", self.promised.take() <= Some(last))?;
+        holds("recovery must find every persisted turn", self.promised.take() <= Some(last))?;
         let mut logs = self.book.after(last);
         self.store.judge_strangers(|id| logs.contains_key(&id) || self.adopted == Some(id));
         for (id, log) in &mut logs {
             let Some(found) = self.life.found.get(id) else { continue };
             let cleaned_to = self.cleaned.get(id).map_or(0, |cleaned| cleaned.maybe);
-            // By its files alone a log begins with the first segment that a cleaning has left.
+            // Without a checkpoint, a log starts at the first segment that compaction has left.
             let skipped = || log.from(log.start).take_while(|it| it.base() < found.log_start);
             if self.has_lost && skipped().all(|batch| log.supersedes(batch, cleaned_to)) {
                 std::rc::Rc::make_mut(log).start = found.log_start.max(log.start);
             }
-            is_found(log, found, cleaned_to)
-                .map_err(|Wrong(what)| Wrong(format!("{} after a start: {what}", log.topic)))?;
+            is_found(log, found, cleaned_to).map_err(|Wrong(what)| {
+                Wrong(format!("log {} after recovery: {what}", log.topic))
+            })?;
             log.aborted(0).for_each(|txn| self.store.record_aborted(*id, &txn));
             self.store.set_segment_limits(*id, self.segment_bytes, i64::MAX);
         }
@@ -37,13 +39,14 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// The start comes to its end, with these logs and no word of damage.
+    /// Waits for recovery, and checks that it finds exactly the expected logs and reports no
+    /// damage.
     pub(super) fn come_back(&mut self) -> Graded {
         self.settle()?;
-        same("damage that is told", &self.life.faults, &Vec::new())?;
-        holds("a start ends", self.life.is_recovered)?;
+        same("errors reported during recovery", &self.life.faults, &Vec::new())?;
+        holds("recovery must complete", self.life.is_recovered)?;
         holds(
-            "the logs are found, and no others",
+            "recovery must find exactly the persisted logs",
             self.life.found.keys().eq(self.book.persisted.keys()),
         )
     }
@@ -51,12 +54,16 @@ impl Bench<'_> {
     pub(super) fn stop(&mut self) -> Graded {
         self.store.stop();
         self.until(|life| life.is_stopped)?;
-        holds("a stop ends", self.life.is_stopped)
+        holds("shutdown must complete", self.life.is_stopped)
     }
 
-    /// The store dies now, and maybe again while it starts.
+    /// Crashes and restarts the store, sometimes with a damaged file or a second crash during
+    /// recovery.
     pub(super) fn restart(&mut self, loses_power: bool) -> Graded {
-        holds("only a failed sync is final", self.life.faults.is_empty() || self.life.sync_failed)?;
+        holds(
+            "only a failed sync may cause a fatal error",
+            self.life.faults.is_empty() || self.life.sync_failed,
+        )?;
         let loses_power = loses_power || self.disk.has_failed_sync();
         if loses_power && self.config.durability == Durability::Os {
             (self.promised, self.has_lost) = (None, true);
@@ -83,7 +90,7 @@ impl Bench<'_> {
         self.make_room()
     }
 
-    /// Where power took the creation of a log its folder is nobody's, and moves aside whole.
+    /// Checks that a directory orphaned by a power loss during log creation is moved aside intact.
     fn make_room(&mut self) -> Graded {
         self.made += 1;
         let id = PartitionId { topic_id: TopicId(self.made.into()), partition: 0 };
@@ -93,16 +100,22 @@ impl Bench<'_> {
         }
         let before = self.disk.folder(&topic.to_string());
         self.settle()?;
-        holds("there is room for a log", self.store.make_room(id, &topic))?;
+        holds(
+            "the log's directory name must be free after the orphaned directory was moved",
+            self.store.make_room(id, &topic),
+        )?;
         let mut aside = self.disk.folders().filter(|name| name.ends_with("-stray"));
-        holds("what was in its place is kept", aside.any(|name| self.disk.folder(name) == before))
+        holds(
+            "the orphaned directory must be preserved as a -stray directory",
+            aside.any(|name| self.disk.folder(name) == before),
+        )
     }
 
-    /// A file is lost, cut, made longer, or has a bit turned.
+    /// Deletes, truncates or extends a file, or flips one of its bits.
     fn harm(&mut self, path: &str) {
         let mut bytes = self.disk.bytes(path).to_vec();
         let (how, at) = (self.pick(4), self.pick(bytes.len().max(1) as u32) as usize);
-        self.say(|| format!("{path} is harmed in way {how} at {at}"));
+        self.say(|| format!("damages {path} (mode {how}, position {at})"));
         match (how, bytes.get_mut(at)) {
             (0, _) => return self.disk.replace(path, None),
             (1, Some(byte)) => *byte ^= 0x10,
@@ -112,7 +125,7 @@ impl Bench<'_> {
         self.disk.replace(path, Some(bytes.into()));
     }
 
-    /// One of the files is harmed that a log can make again.
+    /// Damages an index or snapshot file, which the store can rebuild.
     fn harm_derived(&mut self) {
         let Some((_, log)) = self.any_log() else { return };
         let names = self.disk.folder(&log.folder()).0.into_keys();
@@ -122,18 +135,18 @@ impl Bench<'_> {
         }
     }
 
-    /// The store dies and both checkpoint files are lost: files and journal say the same, or
-    /// damage is told. Whether it serves.
+    /// Crashes the store and deletes both checkpoint files. Recovery must either restore the logs
+    /// from the segments and the journal, or report damage. Returns whether the store recovered.
     pub(super) fn restart_without_checkpoint(&mut self) -> Graded<bool> {
-        // Only a checkpoint tells a batch that went to its segment, and whose turn did not follow,
-        // from one that counts.
+        // Only a checkpoint distinguishes a committed batch from one that was written directly to
+        // its segment without its turn being persisted.
         while self.config.place_bytes_min < u64::MAX
             && self.store.turns().0 > self.store.turns().1
             && self.step()?
         {}
         let loses_power = self.config.durability == Durability::Fsync && self.pick(3) > 0;
-        // Nor does anything else tell the files of a cleaning from those that they replace, or fill a
-        // hole in front of such a batch.
+        // A checkpoint is also needed to distinguish the output files of a compaction from the
+        // files that they replace, and to fill a hole before a directly written batch.
         let may_have_holes = loses_power
             || !self.cleaned.is_empty()
             || self.book.persisted.values().any(|log| log.start > 0);
@@ -155,7 +168,8 @@ impl Bench<'_> {
         self.has_lost = true;
     }
 
-    /// The folders of a stopped store are all that is left, and one has a torn end.
+    /// Shuts the store down, keeps only the log directories, tears the tail of one log, and
+    /// restarts.
     pub(super) fn restart_from_folders(&mut self) -> Graded {
         self.stop()?;
         self.die(false);
@@ -180,8 +194,8 @@ impl Bench<'_> {
         (self.book, self.promised) = (Book::new(self.book.persisted.clone()), None);
     }
 
-    /// Records are damaged. They are never served, nor is their log made shorter or anew; when the
-    /// file is put back all is as it was.
+    /// Corrupts records and checks that they are never served, that their log is neither truncated
+    /// nor recreated, and that restoring the file restores the log.
     pub(super) fn damage_records(&mut self) -> Graded {
         let Some((id, log)) = self.any_log() else { return Ok(()) };
         let all = Segment::all(&self.disk.folder(&log.folder()))?;
@@ -195,7 +209,7 @@ impl Bench<'_> {
         let (is_cut, is_alone) = (self.pick(2) == 0, self.pick(3) == 2);
         let byte = bytes.pop().filter(|_| !is_cut);
         bytes.extend(byte.map(|byte| byte ^ 1));
-        self.say(|| format!("{path} is damaged; cut: {is_cut}"));
+        self.say(|| format!("damages {path} (truncated: {is_cut})"));
         self.disk.replace(&path, Some(Bytes::from(bytes)));
         if is_alone {
             self.keep_only_folders();
@@ -203,20 +217,38 @@ impl Bench<'_> {
         for _ in 0..2 {
             self.settle()?;
             let is_noticed = is_cut || is_alone;
-            same("logs that are told as damaged", self.life.faults.len(), is_noticed.into())?;
-            same("whether it is served", self.life.found.contains_key(&id), !is_noticed)?;
-            holds("it is not taken for missing", self.store.holds(id))?;
-            holds("nor is its name free", !self.store.is_free(id, &log.topic))?;
+            same("number of logs reported as damaged", self.life.faults.len(), is_noticed.into())?;
+            same(
+                "whether the damaged log is served",
+                self.life.found.contains_key(&id),
+                !is_noticed,
+            )?;
+            holds("a damaged log must not be treated as missing", self.store.holds(id))?;
+            holds(
+                "the name of a damaged log must not be free",
+                !self.store.is_free(id, &log.topic),
+            )?;
             let told = self.read(id, Wanted::all(last.end() - 1, log.end(), 1))?;
             let right = if is_alone { StorageError::UnknownLog } else { StorageError::Corrupt };
-            same("what is read of it", told, Err(right))?;
+            same("result of reading the damaged batch", told, Err(right))?;
             if log.is_compacted() && self.begin_cleaning().is_some_and(|(_, end)| last.end() <= end)
             {
                 self.settle()?;
-                same("its cleaning", self.life.cleaned, Some(false).filter(|_| !is_noticed))?;
-                holds("it is not tried again", !is_noticed && self.begin_cleaning().is_none())?;
+                same(
+                    "result of compacting the damaged log",
+                    self.life.cleaned,
+                    Some(false).filter(|_| !is_noticed),
+                )?;
+                holds(
+                    "compaction of a damaged log must not be retried",
+                    !is_noticed && self.begin_cleaning().is_none(),
+                )?;
                 let names = self.disk.folder(&log.folder()).0.into_keys();
-                same("files of it", names.filter(|name| name.ends_with(".cleaned")).count(), 0)?;
+                same(
+                    "number of .cleaned files left by the failed compaction",
+                    names.filter(|name| name.ends_with(".cleaned")).count(),
+                    0,
+                )?;
             }
             self.die(false);
         }
@@ -229,23 +261,28 @@ impl Bench<'_> {
     }
 }
 
-/// A partition is told all that it needs to know its producers and its epochs.
+/// Checks that a recovered log has everything that a partition needs to rebuild its producer state
+/// and leader epochs.
 fn is_found(log: &Log, found: &RecoveredLog, cleaned_to: i64) -> Graded {
-    same("its range", (found.log_start, found.log_end), (log.start, log.end()))?;
+    same("log start and end offset", (found.log_start, found.log_end), (log.start, log.end()))?;
     let known = found.snapshot.as_ref().map_or(0, |(offset, _)| *offset);
     if let Some((_, bytes)) = &found.snapshot {
-        same("its snapshot", bytes, &log.snapshot(known).bytes)?;
-        same("its epochs", &found.leader_epochs, &log.snapshot(known).leader_epochs)?;
+        same("producer snapshot", bytes, &log.snapshot(known).bytes)?;
+        same(
+            "leader epochs at the snapshot",
+            &found.leader_epochs,
+            &log.snapshot(known).leader_epochs,
+        )?;
     }
     let from = if found.snapshot.is_some() { known } else { log.start.max(cleaned_to) };
     let tail = found.tail.iter().filter(|it| known > 0 || it.header.last_offset() >= from);
     let told: Vec<_> = tail.map(|it| (it.header.base_offset, it.marker.is_some())).collect();
     let right = log.from(from).map(|batch| (batch.base(), batch.header.is_control()));
-    same("the batches behind its snapshot", told, right.collect())?;
+    same("batches after the snapshot", told, right.collect())?;
     let right = log.snapshot(log.end()).leader_epochs;
     let is_wrong = |epoch: &&(i32, i64)| epoch.1 > from && !right.contains(epoch);
-    same("an epoch that it never had", found.leader_epochs.iter().find(is_wrong), None)?;
+    same("leader epoch that the log never had", found.leader_epochs.iter().find(is_wrong), None)?;
     let told = found.aborted.iter().filter(|txn| (log.start..known).contains(&txn.last_offset));
     let right = log.aborted(log.start).filter(|txn| txn.last_offset < known);
-    same("what was aborted", told.copied().collect::<Vec<_>>(), right.collect())
+    same("aborted transactions", told.copied().collect::<Vec<_>>(), right.collect())
 }

@@ -1,4 +1,5 @@
-//! What a store asks of its disk: within its settings, and nothing for nothing.
+//! Audits the file operations of a store: they must respect its configuration, and none may be
+//! redundant.
 
 use std::collections::BTreeSet;
 
@@ -10,27 +11,28 @@ use crate::disk::SimDisk;
 use crate::world::exams::desk::{holds, same};
 use crate::world::exams::{Graded, Wrong};
 
-/// Bytes of a frame of the journal that its length does not count.
+/// The size of a journal frame header, which the frame's length field excludes.
 pub(super) const FRAME_HEADER: u64 = 36;
 
-/// What was asked.
+/// Counters and checks for the file operations that a store submits.
 #[derive(Debug, Default)]
 pub(crate) struct Thrift {
-    /// The store has been at rest, and nothing has failed since: it knows what its disk holds.
+    /// Whether the store has been idle and no operation has failed since, so that it knows the
+    /// state of its disk.
     pub(super) is_watched: bool,
     pub(super) checkpoints: u32,
     pub(super) journal_bytes: u64,
     pub(super) folder_syncs: u32,
-    /// Reads of segments.
+    /// The number of segment reads.
     pub(crate) reads: u32,
-    /// The last thing that was changed or synced in a log's folder.
+    /// The last file in a log directory that was modified or synced.
     pub(crate) touched: Option<FilePath>,
-    /// Files that were written since it was at rest.
+    /// The files written since the store was last idle.
     written: BTreeSet<FilePath>,
 }
 
 impl Thrift {
-    /// Of a store that is at rest.
+    /// Creates an audit for an idle store.
     pub(super) fn watched() -> Self {
         Self { is_watched: true, ..Self::default() }
     }
@@ -45,7 +47,11 @@ impl Thrift {
             FileOp::Read { path, .. } => self.reads += u32::from(path.as_str().ends_with(".log")),
             FileOp::Write { path, position, data, sync, lane } => {
                 if *lane == Lane::Journal {
-                    same("whether it syncs", *sync, config.durability == Durability::Fsync)?;
+                    same(
+                        "sync flag of a journal write",
+                        *sync,
+                        config.durability == Durability::Fsync,
+                    )?;
                 }
                 if path.as_str().starts_with("journal") {
                     return self.journal(*position, data, config);
@@ -56,14 +62,18 @@ impl Thrift {
             FileOp::Rename { target, .. } => drop(self.written.insert(target.clone())),
             FileOp::Truncate { path, .. } | FileOp::Remove { path } => self.touch(path),
             FileOp::Allocate { path, length } => {
-                holds("it grows", (disk.bytes(path.as_str()).len() as u64) < *length)?;
+                holds(
+                    "an allocation must grow the file",
+                    (disk.bytes(path.as_str()).len() as u64) < *length,
+                )?;
             }
             FileOp::SyncFolder { .. } => self.folder_syncs += 1,
             FileOp::SyncAll { files, .. } => {
-                // With `os` segments are synced for the journal, whatever is on its way to them.
+                // With `durability=os`, segments are synced on behalf of the journal, regardless of
+                // pending writes.
                 let is_sure = self.is_watched && config.durability == Durability::Fsync;
                 let needless = files.iter().find(|file| is_sure && !self.written.contains(*file));
-                same("what is synced and was not written", needless, None)?;
+                same("file that was synced without having been written", needless, None)?;
                 files.iter().for_each(|file| self.touch(file));
             }
             _ => {}
@@ -77,7 +87,8 @@ impl Thrift {
         }
     }
 
-    /// The names of the files of a folder that were written since the store was at rest.
+    /// Returns the names of the files in a directory that were written since the store was last
+    /// idle.
     pub(super) fn written_in(&self, folder: &str) -> impl Iterator<Item = &str> {
         self.written.iter().filter(move |path| path.is_in(folder)).map(FilePath::name)
     }
@@ -85,9 +96,15 @@ impl Thrift {
     fn journal(&mut self, position: u64, data: &[Bytes], config: &StoreConfig) -> Graded {
         let bytes: u64 = data.iter().map(|part| part.len() as u64).sum();
         self.journal_bytes += bytes;
-        holds("the journal keeps its size", position + bytes <= config.journal_bytes)?;
+        holds(
+            "the journal must not exceed journal_bytes",
+            position + bytes <= config.journal_bytes,
+        )?;
         let length = data.iter().flatten().skip(4).take(4);
         let first = FRAME_HEADER + length.fold(0, |all, byte| all << 8 | u64::from(*byte));
-        holds("a write is bounded, or one turn", bytes <= config.journal_write_bytes.max(first))
+        holds(
+            "a journal write must be a single turn or at most journal_write_bytes",
+            bytes <= config.journal_write_bytes.max(first),
+        )
     }
 }

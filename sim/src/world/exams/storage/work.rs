@@ -1,4 +1,4 @@
-//! What is done to the logs: turns, and cleanings.
+//! The random workload on the logs: turns and compactions.
 
 use std::rc::Rc;
 
@@ -12,23 +12,23 @@ use crate::world::exams::Graded;
 use crate::world::exams::desk::same;
 use crate::world::exams::files::Batch;
 
-/// Sizes of batches are multiples of it, as limits are: so limits are met to the byte.
+/// Batch sizes and limits are multiples of this, so that limits are reached exactly.
 pub(super) const UNIT: u32 = 100;
 
-/// What an entry of the journal has around its batch.
+/// The overhead of a journal entry for one batch, in bytes.
 pub(super) const AROUND_A_BATCH: u64 = 33;
 
 impl Bench<'_> {
-    /// One of the logs that there are.
+    /// Returns a random existing log.
     pub(super) fn any_log(&mut self) -> Option<(PartitionId, Rc<Log>)> {
         let at = self.pick(self.book.newest.len().max(1) as u32) as usize;
         self.book.newest.iter().nth(at).map(|(id, log)| (*id, Rc::clone(log)))
     }
 
-    /// Creates a log, in place of the one that has the name.
+    /// Creates a log, replacing any log with the same name.
     pub(super) fn create(&mut self, name: &str) -> PartitionId {
         self.made += 1;
-        // All bits of an id have to come back from its folder.
+        // Use all bits of the id, since all must be recoverable from the log directory.
         let id = u128::from(self.made).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
         let id = PartitionId { topic_id: TopicId(id), partition: 0 };
         let topic = TopicPartition::new(name, 0);
@@ -39,13 +39,13 @@ impl Bench<'_> {
         id
     }
 
-    /// A batch of so many bytes, and of this time.
+    /// Builds a batch of exactly `bytes` bytes with the given timestamp.
     pub(super) fn batch(&mut self, bytes: u32, at_ms: i64) -> CheckedBatch {
         self.made += 1;
         let count = 1 + self.pick(3) as u8;
         let mut builder = BatchBuilder::new(at_ms);
         (1..count).for_each(|key| builder.push(Some(&[count, key]), Some(&[]), &[]));
-        // Around the value are nine bytes, and two more where lengths take two.
+        // The record overhead is nine bytes, plus two if its length fields need two bytes each.
         let left = bytes as usize - builder.size() - 9;
         let value = vec![self.made as u8; if left < 64 { left } else { left - 2 }];
         builder.push(Some(&[count, 0]), Some(&value), &[]);
@@ -60,7 +60,7 @@ impl Bench<'_> {
         self.say(|| format!("appends {size} bytes to {topic} at {base}"));
         let before = self.store.turn_bytes();
         self.store.append(id, stored);
-        same("what a turn takes", self.store.turn_bytes(), before + size + AROUND_A_BATCH)
+        same("turn size after an append", self.store.turn_bytes(), before + size + AROUND_A_BATCH)
     }
 
     pub(super) fn end_turn(&mut self) -> Graded {
@@ -75,19 +75,19 @@ impl Bench<'_> {
         if let Some(log) = self.book.newest.get_mut(&id).map(Rc::make_mut) {
             log.start = offset;
             let topic = log.topic.clone();
-            self.say(|| format!("{topic} begins at {offset}"));
+            self.say(|| format!("moves the log start offset of {topic} to {offset}"));
             self.store.move_log_start(id, offset);
         }
     }
 
-    /// A turn with some changes.
+    /// Runs a turn with a few random changes.
     pub(super) fn turn(&mut self) -> Graded {
         for _ in 0..=self.pick(3) {
             let Some((id, log)) = self.any_log() else {
                 self.create(COMPACTED);
                 continue;
             };
-            // Mostly later than the one before; some have no time at all.
+            // Timestamps are mostly increasing. Some batches have no timestamp.
             let at_ms = (log.batches.len() as i64 - i64::from(self.pick(3))).max(-1);
             match self.pick(40) {
                 39 => {
@@ -113,14 +113,15 @@ impl Bench<'_> {
         self.end_turn()
     }
 
-    /// Begins to clean the log that is compacted, if there is something to do; up to where.
+    /// Starts to compact the compacted log if it has dirty data. Returns its id and the end offset
+    /// of the compaction.
     pub(super) fn begin_cleaning(&mut self) -> Option<(PartitionId, i64)> {
         let (&id, log) = self.book.persisted.iter().find(|(_, log)| log.is_compacted())?;
         let found = self.store.cleanable(id, log.end(), i64::MAX)?;
         if self.store.is_cleaning() || found.dirty_bytes == 0 {
             return None;
         }
-        self.say(|| format!("cleans {found:?}"));
+        self.say(|| format!("compacts {found:?}"));
         let plan = CleanPlan {
             first_dirty: found.first_dirty,
             start: found.start,

@@ -1,13 +1,14 @@
-//! The last epochs of a transactional id, and the producer id that follows them.
+//! Producer epoch exhaustion: the last epochs of a transactional id, and the producer id that
+//! replaces them.
 
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
 use super::{Owner, TIMEOUT_MS, init};
-use crate::world::exams::desk::{answer, holds, same};
+use crate::world::exams::desk::{holds, request, same};
 use crate::world::exams::{Desk, Graded};
 
-/// The last epoch that a producer is given.
+/// The highest epoch that is given to a producer.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
 impl Owner {
@@ -17,7 +18,8 @@ impl Owner {
         k::InitProducerIdRequestData { producer_id, producer_epoch, ..request }
     }
 
-    /// Asks for its next epoch, by InitProducerId or by an abort of version 5.
+    /// Bumps the epoch with InitProducerId, or by aborting with EndTxn v5. Returns the new producer
+    /// id and epoch.
     fn next(&self, desk: &mut Desk<'_>, aborts: bool) -> Graded<(i64, i16)> {
         let (code, next) = if aborts {
             let request = k::EndTxnRequestData {
@@ -26,17 +28,23 @@ impl Owner {
                 producer_epoch: self.epoch,
                 ..Default::default()
             };
-            let told = answer!(desk, 5, EndTxn(request));
+            let told = request!(desk, 5, EndTxn(request));
             (told.error_code, (told.producer_id, told.producer_epoch))
         } else {
-            let told = answer!(desk, 4, InitProducerId(self.resuming()));
+            let told = request!(desk, 4, InitProducerId(self.resuming()));
             (told.error_code, (told.producer_id, told.producer_epoch))
         };
-        same("the next epoch", (self.epoch, aborts, code), (self.epoch, aborts, 0)).map(|()| next)
+        same(
+            "epoch, abort flag and error code of an epoch bump",
+            (self.epoch, aborts, code),
+            (self.epoch, aborts, 0),
+        )
+        .map(|()| next)
     }
 }
 
-/// Epochs go up one by one into a new producer id, and who has lost an answer is told the same again.
+/// Checks that epochs increase by one until a new producer id is allocated, and that a retry gets
+/// the same response.
 pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
     let id = desk.name("epochs");
     let mut owner = Owner::new(desk, &id, TIMEOUT_MS)?;
@@ -46,7 +54,7 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
         let other = Owner { pid, epoch, ..owner.clone() };
         desk.code(4, Request::InitProducerId(other.resuming()), right)?;
     }
-    let features = answer!(
+    let features = request!(
         desk,
         3,
         ApiVersions(verdict_core::wire::ApiVersionsRequest {
@@ -65,17 +73,21 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
         let aborts = is_new && desk.pick(2) == 1;
         let next = owner.next(desk, aborts)?;
         if owner.epoch < LAST_EPOCH {
-            same("what follows", next, (owner.pid, owner.epoch + 1))?;
+            same("producer id and epoch after a bump", next, (owner.pid, owner.epoch + 1))?;
         } else {
-            holds("a new producer id follows", next.0 != owner.pid && next.1 == 0)?;
-            // Only the records of version 2 say who was before.
+            holds(
+                "an exhausted epoch must be followed by a new producer id with epoch 0",
+                next.0 != owner.pid && next.1 == 0,
+            )?;
+            // Only transaction version 2 persists the previous producer id.
             if is_new {
                 desk.reopen(10)?;
             }
         }
-        // Apache Kafka, too, cannot repeat the InitProducerId that gave out the last epoch.
+        // Apache Kafka also cannot handle a retry of the InitProducerId that returned the last
+        // epoch.
         if aborts || next.1 < LAST_EPOCH {
-            same("what is told again", owner.next(desk, aborts)?, next)?;
+            same("response to a retried epoch bump", owner.next(desk, aborts)?, next)?;
         }
         (owner.pid, owner.epoch) = next;
     }

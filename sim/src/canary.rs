@@ -1,8 +1,10 @@
-//! The canary: what has to be found at fault, so that silence means something.
+//! The canary: deliberate defects that the simulator must detect. It shows that a run without
+//! violations is meaningful.
 //!
-//! Two kinds. A *history* that no exactly-once broker can produce tells that the oracles speak; a
-//! *world* whose disk acknowledges syncs that it does not do tells that everything from the
-//! choices to the oracles does: the broker acknowledges, dies, and has forgotten.
+//! There are two checks. A *history* that no exactly-once broker can produce verifies that the
+//! oracles report violations. A *world* whose disk acknowledges syncs without performing them
+//! verifies the whole path from the choices to the oracles: the broker acknowledges a record,
+//! crashes and loses it.
 
 use crate::explore::{Run, plan_of};
 use crate::history::{Event, Fetch, History, Outcome};
@@ -10,22 +12,27 @@ use crate::oracles::judge;
 use crate::record::RecordedRun;
 use crate::trace::Trace;
 
-/// Seeds within which a lying disk has to be found: it takes a crash, which half of them have.
+/// The number of seeds within which the lying disk must be detected. Detection needs a crash, which
+/// half of all seeds have.
 const SEEDS: u64 = 100;
 
-/// The run in which a lying disk is found.
+/// Runs both checks and returns the run in which the lying disk was detected.
 ///
 /// # Errors
 ///
-/// What is wrong with the alarm, when it does not ring.
+/// Returns a description of the defect that was not detected.
 pub fn ring() -> Result<(RecordedRun, Run), String> {
     if !judge(&lost_record()).iter().any(|found| found.oracle == 1) {
-        return Err("O1 says nothing to a history without an acknowledged record".to_owned());
+        return Err(
+            "O1 did not report a history in which an acknowledged record is missing".to_owned()
+        );
     }
-    find().ok_or_else(|| format!("{SEEDS} seeds on a disk that lies, and nothing was found"))
+    find().ok_or_else(|| {
+        format!("no violation found in {SEEDS} seeds with a disk that ignores syncs")
+    })
 }
 
-/// A record is acknowledged and, at the end, not there.
+/// Returns a history in which an acknowledged record is missing from the final read.
 fn lost_record() -> History {
     let mut history = History::default();
     let (pid, epoch, sequence) = (1, 0, 0);
@@ -50,13 +57,13 @@ fn lost_record() -> History {
     history
 }
 
-/// The first seed at which an oracle finds the lying disk, and its run.
+/// Returns the run of the first seed in which O1 detects the lying disk.
 fn find() -> Option<(RecordedRun, Run)> {
     (0..SEEDS).find_map(|seed| {
         let (mut recorded, _) = RecordedRun::of_seed(seed);
         recorded.cuts.lying_disk = true;
-        // Where power may be lost, what is gone is told as one loss, and no record is named; nor is it
-        // by oracles that may speak first.
+        // The canary should name the lost record. Worlds with power loss report lost data as a
+        // whole, and oracles that may report before O1 do not name a record either, so skip both.
         if plan_of(&recorded.choices, &recorded.cuts).loses_power {
             return None;
         }
@@ -69,10 +76,10 @@ fn find() -> Option<(RecordedRun, Run)> {
     })
 }
 
-/// The same for tests, which may expect it.
+/// Returns the canary's failing run for use in tests. Panics if there is none.
 #[cfg(test)]
 pub(crate) fn broken_seed() -> (RecordedRun, Run) {
-    ring().expect("a disk that lies is found within a hundred seeds")
+    ring().expect("the lying disk should be detected within 100 seeds")
 }
 
 #[cfg(test)]
@@ -80,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_canary_is_found() {
+    fn canary_is_detected() {
         assert_eq!(ring().err(), None);
     }
 }

@@ -1,24 +1,24 @@
-//! The seeded world that Verdict's core is explored in.
+//! A deterministic simulator for Verdict's core. Each run is generated from a seed.
 //!
-//! * [`choices`]: the one source of every decision, and its engines.
-//! * [`world`]: virtual time, brokers that die between any two outputs, a network that loses and
-//!   delays, disks that forget what was not synced.
-//! * [`clients`]: producers, readers and offset keepers that behave as real ones do.
-//! * [`history`] and [`oracles`]: what clients saw, and the judges of it (the crate
-//!   `verdict-judge`, which knows nothing of the rest).
-//! * [`scenario`]: situations with the faults pinned to named points.
-//! * [`explore`]: many seeds on many threads; [`nightly`]: for hours.
-//! * [`exhaust`]: every schedule of a small world.
-//! * [`record`] and [`shrink`]: a finding as a file, and made small.
-//! * [`out`]: standard output, whose reader may stop reading.
-//! * [`tale`]: a run in words; [`page`]: as the HTML file that `verdict-page` draws.
-//! * [`canary`]: worlds that have to be found at fault.
+//! * [`choices`]: the source of every random decision.
+//! * [`world`]: virtual time, brokers that can crash between any two outputs, a network that drops
+//!   and delays messages, and disks that lose unsynced writes.
+//! * [`clients`]: simulated producers, consumers and admin clients that behave like real ones.
+//! * [`history`] and [`oracles`]: the events that clients observed, and the checks on them (from
+//!   the crate `verdict-judge`, which does not depend on the simulator).
+//! * [`scenario`]: scripted runs that inject faults at named points.
+//! * [`explore`]: runs many seeds in parallel; [`nightly`]: does so for hours.
+//! * [`exhaust`]: tries every schedule of a small world.
+//! * [`record`] and [`shrink`]: save a failing run to a file and minimize it.
+//! * [`out`]: writes to standard output and handles a closed pipe.
+//! * [`tale`]: builds the timeline of a run; [`page`]: writes it as HTML using `verdict-page`.
+//! * [`canary`]: runs with a deliberate defect that the oracles must detect.
 //!
-//! # To add
-//! * A fault: a row of [`choices::Fault`] with its highest rate, a [`choices::Label`] that asks for it,
-//!   and the place in [`world`] or [`disk`] where it strikes.
-//! * An oracle: a file in `sim/judge/src/oracles` and a row of the table there. What it has to know and
-//!   no event tells is a new [`history::Event`].
+//! # Extending the simulator
+//! * To add a fault, add a row with its maximum rate to [`choices::Fault`], add a
+//!   [`choices::Label`] that draws it, and inject it in [`world`] or [`disk`].
+//! * To add an oracle, add a file to `sim/judge/src/oracles` and a row to the table there. If it
+//!   needs information that no event carries, add a [`history::Event`].
 
 pub mod canary;
 pub mod choices;

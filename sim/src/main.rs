@@ -1,4 +1,5 @@
-//! `verdict-sim`: explores seeds, runs one, replays scenarios, compares hashes.
+//! The `verdict-sim` command line: explores seeds, runs a single seed, replays scenarios and
+//! compares hashes.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -26,13 +27,14 @@ use verdict_sim::scenario::Scenario;
 use verdict_sim::trace::{Detail, Trace};
 use verdict_sim::world::{Given, Seed, Size};
 
-/// A world allocates and frees millions of small things.
+/// A run makes millions of small allocations, so the allocator's speed matters.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The seeded world that Verdict's core is explored in.
+/// Deterministic simulator for Verdict's core.
 ///
-/// Exit codes: 127 broken invariant, 128 liveness, 129 safety, 130 nondeterminism.
+/// Exit codes: 127 broken invariant, 128 liveness violation, 129 safety violation, 130
+/// nondeterminism.
 #[derive(Parser)]
 #[command(version, about)]
 struct Cli {
@@ -42,190 +44,193 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs many seeds and judges each.
+    /// Runs many seeds and checks each run for violations.
     Explore {
-        /// How many seeds.
+        /// Number of seeds.
         #[arg(long, default_value_t = 1_000)]
         seeds: u64,
-        /// On how many threads.
+        /// Number of threads.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
-        /// The first seed.
+        /// First seed.
         #[arg(long, default_value_t = 0)]
         from: u64,
-        /// Only worlds of this size: small, medium or large.
+        /// Generate only worlds of this size: small, medium or large.
         #[arg(long, value_parser = size_of)]
         size: Option<Size>,
-        /// Only seeds whose world has several brokers, one in eight.
+        /// Run only the seeds that generate a cluster, about one in eight.
         #[arg(long, conflicts_with = "os")]
         clusters: bool,
-        /// Only worlds of one broker, and all of them with durability=os.
+        /// Run only single-broker worlds, all with durability=os.
         #[arg(long, conflicts_with = "bucket")]
         os: bool,
-        /// Only worlds whose brokers, one to three, keep their logs in a bucket.
+        /// Generate only worlds with one to three brokers that store their logs in a bucket.
         #[arg(long, conflicts_with = "clusters")]
         bucket: bool,
-        /// Stop after so many failing seeds.
+        /// Stop after this many failing seeds.
         #[arg(long, default_value_t = 10)]
         failures: usize,
-        /// Run every how manyth seed twice and compare; 0 for none.
+        /// Run every Nth seed twice to check determinism (0 disables).
         #[arg(long, default_value_t = 50)]
         check_every: u64,
-        /// Writes every failing seed into this folder, as `seed-N.toml`.
+        /// Save each failing seed to this directory as `seed-N.toml`.
         #[arg(long)]
         save: Option<PathBuf>,
-        /// Names the seeds that hit this coverage mark.
+        /// Print the seeds that hit this coverage mark.
         #[arg(long, value_parser = mark_of)]
         reaches: Option<Mark>,
     },
-    /// Runs one seed.
+    /// Runs a single seed.
     Run {
-        /// The seed.
+        /// Seed to run.
         #[arg(long)]
         seed: u64,
-        /// The size of its world, when it was explored with one.
+        /// World size, if the seed was explored with `--size`.
         #[arg(long, value_parser = size_of)]
         size: Option<Size>,
-        /// With durability=os, when it was explored so.
+        /// Use durability=os, if the seed was explored with `--os`.
         #[arg(long)]
         os: bool,
-        /// With brokers over a bucket, when it was explored so.
+        /// Store logs in a bucket, if the seed was explored with `--bucket`.
         #[arg(long)]
         bucket: bool,
-        /// Prints what happens, one line per event; `--trace=disk` with every file operation.
+        /// Print one line per event; `--trace=disk` also prints every file operation.
         #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
               default_missing_value = "events")]
         trace: Option<TraceOf>,
-        /// Writes what happened as an HTML file to look at.
+        /// Write a timeline of the run to this HTML file.
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
     },
-    /// Makes a recorded run small: the same oracle, fewer steps.
+    /// Minimizes a recorded run while the same oracle still reports a violation.
     Shrink {
-        /// The file, as `explore --save` writes it; or a saved seed.
+        /// Recorded run, as written by `explore --save`, or a saved seed.
         file: PathBuf,
-        /// Stop after so many seconds.
+        /// Stop after this many seconds.
         #[arg(long, default_value_t = 60)]
         time_limit_s: u64,
-        /// Where the shrunk run goes; `x.toml` gives `x.shrunk.toml` without it.
+        /// Output file. The default for `x.toml` is `x.shrunk.toml`.
         #[arg(long)]
         to: Option<PathBuf>,
     },
-    /// Runs for hours: seeds, the canary, a second process; failures are saved and shrunk.
+    /// Explores seeds for hours, checks the canary and determinism, and saves and shrinks failures.
     Nightly {
-        /// For how many hours.
+        /// Duration in hours.
         #[arg(long, default_value_t = 8.0)]
         hours: f64,
-        /// On how many threads.
+        /// Number of threads.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
-        /// The first seed.
+        /// First seed.
         #[arg(long, default_value_t = 0)]
         from: u64,
-        /// Where failures go.
+        /// Directory in which to save failing seeds.
         #[arg(long, default_value = "found")]
         save: PathBuf,
-        /// Seconds between lines about how far it is.
+        /// Seconds between progress lines.
         #[arg(long, default_value_t = 60)]
         every_s: u64,
-        /// How many seconds each failure may be shrunk.
+        /// Time limit for shrinking each failure, in seconds.
         #[arg(long, default_value_t = 120)]
         shrink_s: u64,
     },
-    /// Runs a world that has to be found at fault, and fails when it is not.
+    /// Runs a world with a deliberate defect, and fails if the oracles do not detect it.
     Canary {
-        /// Saves the run as a file.
+        /// Save the run to this file.
         #[arg(long)]
         save: Option<PathBuf>,
     },
-    /// Tries every schedule of a small world: two producers, two partitions, one death.
+    /// Tries every schedule of a small world: two producers, two partitions, one crash.
     Exhaust {
-        /// Stop after so many seconds.
+        /// Stop after this many seconds.
         #[arg(long, default_value_t = 60)]
         time_limit_s: u64,
-        /// How many things may be late at most; else as many as there is time for.
+        /// Maximum number of delayed events per schedule. By default it grows until the time limit.
         #[arg(long)]
         late: Option<u32>,
-        /// Runs only this schedule, as it was printed with what was found.
+        /// Run only this schedule, in the form printed with a failure.
         #[arg(long)]
         schedule: Option<Schedule>,
-        /// In that schedule the second producer takes over from the first.
+        /// Give both producers of that schedule the same transactional ID, so that one fences the
+        /// other.
         #[arg(long, requires = "schedule")]
         takeover: bool,
-        /// Prints what happens in that schedule.
+        /// Print one line per event of that schedule.
         #[arg(long, requires = "schedule")]
         trace: bool,
-        /// Writes what happens in that schedule as an HTML file to look at.
+        /// Write a timeline of that schedule to this HTML file.
         #[arg(long, value_name = "FILE", requires = "schedule")]
         page: Option<PathBuf>,
     },
     /// Runs scenario files, saved seeds and recorded runs.
     Replay {
-        /// The files.
+        /// Files to run.
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// Prints what happens, one line per event; `--trace=disk` with every file operation.
+        /// Print one line per event; `--trace=disk` also prints every file operation.
         #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
               default_missing_value = "events")]
         trace: Option<TraceOf>,
-        /// Writes what happened as an HTML file to look at; for one file.
+        /// Write a timeline of the run to this HTML file. Requires a single input file.
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
     },
-    /// Prints what the clients of a seed saw, as JSON lines.
+    /// Prints the history of a seed (the events that its clients observed) as JSON lines.
     History {
-        /// The seed.
+        /// Seed to run.
         #[arg(long)]
         seed: u64,
-        /// The size of its world, when it was explored with one.
+        /// World size, if the seed was explored with `--size`.
         #[arg(long, value_parser = size_of)]
         size: Option<Size>,
-        /// With durability=os, when it was explored so.
+        /// Use durability=os, if the seed was explored with `--os`.
         #[arg(long)]
         os: bool,
-        /// With brokers over a bucket, when it was explored so.
+        /// Store logs in a bucket, if the seed was explored with `--bucket`.
         #[arg(long)]
         bucket: bool,
     },
-    /// Judges a history of JSON lines, of this simulator or of any broker.
+    /// Checks a history for violations. It may come from this simulator or from any broker.
     Judge {
-        /// The file.
+        /// History file, in JSON lines format.
         file: PathBuf,
     },
-    /// Prints one hash over many seeds, to be compared between processes.
+    /// Prints a combined trace hash of many seeds, for comparison between processes.
     Hash {
-        /// How many seeds.
+        /// Number of seeds.
         #[arg(long, default_value_t = 1_000)]
         seeds: u64,
-        /// On how many threads.
+        /// Number of threads.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
-        /// The first seed.
+        /// First seed.
         #[arg(long, default_value_t = 0)]
         from: u64,
     },
 }
 
-/// How much of a run is printed.
+/// The level of detail of `--trace`.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum TraceOf {
-    /// Clients, requests, answers, lives and faults of nodes.
+    /// Client events, requests, responses, broker restarts and faults.
     Events,
-    /// Also every file operation.
+    /// All events and every file operation.
     Disk,
 }
 
 fn size_of(name: &str) -> Result<Size, String> {
-    Size::from_name(name).ok_or_else(|| format!("\"{name}\" is no size of a world"))
+    Size::from_name(name)
+        .ok_or_else(|| format!("unknown world size \"{name}\": expected small, medium or large"))
 }
 
-/// What the command line says of a world; without `--os` and `--bucket` those are drawn.
+/// Builds the world overrides from the command line. Options that are not set are drawn from the
+/// seed.
 fn given(size: Option<Size>, os: bool, bucket: bool) -> Given {
     Given { size, os: os.then_some(true), bucket: bucket.then_some(true) }
 }
 
 fn mark_of(name: &str) -> Result<Mark, String> {
-    Mark::from_name(name).ok_or_else(|| format!("\"{name}\" is no coverage mark"))
+    Mark::from_name(name).ok_or_else(|| format!("unknown coverage mark \"{name}\""))
 }
 
 fn trace_of(wanted: Option<TraceOf>, page: Option<&Path>) -> Trace {
@@ -237,23 +242,23 @@ fn trace_of(wanted: Option<TraceOf>, page: Option<&Path>) -> Trace {
     if page.is_some() { trace.told() } else { trace }
 }
 
-/// Writes a run's page, if one is wanted; `false` when it cannot be written.
+/// Writes the HTML timeline of a run if `path` is set. Returns `false` if the write fails.
 fn write_page(path: Option<&Path>, title: &str, command: String, run: &mut Run) -> bool {
     let Some(path) = path else { return true };
-    let facts = [("the same run again:", command), ("commit", commit())];
+    let facts = [("to reproduce:", command), ("commit", commit())];
     match page::write(path, title, &facts, run) {
         Ok(()) => {
-            say!("{}: open it in a browser", path.display());
+            say!("wrote the timeline to {}; open it in a browser", path.display());
             true
         }
         Err(error) => {
-            eprintln!("{}: {error}", path.display());
+            eprintln!("failed to write {}: {error}", path.display());
             false
         }
     }
 }
 
-/// A flag that Ctrl-C sets; a second Ctrl-C ends the process at once.
+/// Returns a flag that Ctrl-C sets. A second Ctrl-C exits immediately.
 fn stop_flag() -> Arc<AtomicBool> {
     let stop = Arc::new(AtomicBool::new(false));
     let set = Arc::clone(&stop);
@@ -261,10 +266,10 @@ fn stop_flag() -> Arc<AtomicBool> {
         if set.swap(true, Ordering::Relaxed) {
             std::process::exit(130);
         }
-        eprintln!("stopping: what was found is kept");
+        eprintln!("stopping; results so far are kept (press Ctrl-C again to exit immediately)");
     });
     if let Err(error) = installed {
-        eprintln!("Ctrl-C ends this at once: {error}");
+        eprintln!("failed to install the Ctrl-C handler, so Ctrl-C will exit immediately: {error}");
     }
     stop
 }
@@ -300,7 +305,7 @@ fn main() -> ExitCode {
         }
         Command::Judge { file } => judge_file(&file),
         Command::Replay { files, page: Some(_), .. } if files.len() > 1 => {
-            eprintln!("a page shows one run: name one file");
+            eprintln!("--page requires a single input file");
             ExitCode::from(2)
         }
         Command::Replay { files, trace, page } => replay(&files, trace, page.as_deref()),
@@ -308,7 +313,7 @@ fn main() -> ExitCode {
             shrink_file(&file, Duration::from_secs(time_limit_s), to)
         }
         Command::Nightly { hours, jobs, from, save, every_s, shrink_s } => {
-            // Panics are findings and saved; a night does not print each.
+            // Panics are saved as failures, so the nightly run does not print each one.
             std::panic::set_hook(Box::new(|_| {}));
             let nightly = Nightly {
                 time: Duration::from_secs_f64(hours.clamp(0.0, 1_000.0) * 3_600.0),
@@ -330,7 +335,7 @@ fn main() -> ExitCode {
             tell_run(run, page.as_deref(), "A schedule of two producers", command)
         }
         Command::Exhaust { time_limit_s, late, .. } => {
-            // A panic is a finding, and told with its schedule.
+            // A panic is a failure and is reported with its schedule.
             std::panic::set_hook(Box::new(|_| {}));
             exhaust_and_report(Duration::from_secs(time_limit_s), late.unwrap_or(u32::MAX))
         }
@@ -344,7 +349,10 @@ fn main() -> ExitCode {
     }
 }
 
-#[allow(clippy::disallowed_methods, reason = "how fast a run was is told to people, never to it")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "elapsed time is only reported and does not affect a run"
+)]
 fn timed<T>(act: impl FnOnce() -> T) -> (T, Duration) {
     let began = Instant::now();
     let result = act();
@@ -357,14 +365,14 @@ fn explore_and_report(plan: Exploration, save: Option<&Path>, reaches: Option<Ma
     let stop = stop_flag();
     let failing = |number: u64, failure: &Failure| {
         let seed = Seed { number, given: plan.given };
-        // Nobody may read any more: it is saved before it is said.
+        // Save before printing, because printing exits the process if stdout is closed.
         let saved = save.map(|folder| save_seed(folder, seed, &commit));
         out::found(failure.exit_code());
         say!("seed {number}: {failure}");
         say!("  verdict-sim run {seed} --trace");
         match saved {
             Some(Ok(path)) => say!("  verdict-sim shrink {}", path.display()),
-            Some(Err(error)) => say!("  not saved: {error}"),
+            Some(Err(error)) => say!("  failed to save the seed: {error}"),
             None => {}
         }
     };
@@ -397,7 +405,7 @@ fn report(summary: &Summary, took: Duration, jobs: usize) {
     say!("{} failing seeds", summary.failures.len());
 }
 
-/// The recorded run of a file: its choices, or those of the seed it names.
+/// Returns the file's recorded run, or records the explored seed that the file names.
 fn recorded_of(scenario: &Scenario) -> Option<RecordedRun> {
     let of_seed = || scenario.seed().filter(|_| scenario.is_explored());
     scenario.recorded.clone().or_else(|| of_seed().map(|seed| RecordedRun::of_seed(seed).0))
@@ -413,7 +421,7 @@ fn shrink_file(file: &Path, limit: Duration, to: Option<PathBuf>) -> ExitCode {
         }
     };
     let Some(recorded) = recorded_of(&scenario) else {
-        say!("{}: neither a recorded run nor a saved seed", file.display());
+        say!("{}: not a recorded run or a saved seed", file.display());
         return ExitCode::from(127);
     };
     let target = to.unwrap_or_else(|| shrunk_name(file));
@@ -424,7 +432,8 @@ fn shrink_file(file: &Path, limit: Duration, to: Option<PathBuf>) -> ExitCode {
             None if scenario.marks.is_empty() => Ok(None),
             None => {
                 let shrunk = save_shrunk_to_marks(&target, &scenario, &recorded, limit)?;
-                Ok(shrunk.map(|shrunk| (shrunk, "it hits its marks".to_owned())))
+                Ok(shrunk
+                    .map(|shrunk| (shrunk, "the shrunk run hits all required marks".to_owned())))
             }
         }
     });
@@ -436,18 +445,18 @@ fn shrink_file(file: &Path, limit: Duration, to: Option<PathBuf>) -> ExitCode {
                 shrunk.run.steps(),
                 shrunk.tries,
                 took.as_secs_f64(),
-                if shrunk.finished { "" } else { " (the time was up)" }
+                if shrunk.finished { "" } else { " (time limit reached)" }
             );
             say!("{shows}");
             say!("  verdict-sim replay {} --trace", target.display());
             ExitCode::SUCCESS
         }
         Ok(None) => {
-            say!("{}: finds nothing, so there is nothing to shrink", file.display());
+            say!("{}: the run does not fail, so there is nothing to shrink", file.display());
             ExitCode::from(1)
         }
         Err(error) => {
-            say!("{}: {error}", target.display());
+            say!("failed to write {}: {error}", target.display());
             ExitCode::from(127)
         }
     }
@@ -459,7 +468,7 @@ fn print_history(seed: Seed) -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
             Err(error) => {
-                eprintln!("the history could not be written: {error}");
+                eprintln!("failed to write the history: {error}");
                 ExitCode::FAILURE
             }
         },
@@ -475,13 +484,13 @@ fn schedule_command(ids: Ids, schedule: &Schedule) -> String {
     format!("verdict-sim exhaust --schedule \"{schedule}\"{takeover}")
 }
 
-/// Begins with the usual order, with one thing more that is late each time, until nothing is left out or
-/// time is up.
+/// Searches with 0, 1, 2, ... delayed events until all schedules are covered or the time limit is
+/// reached.
 fn exhaust_and_report(limit: Duration, most_late: u32) -> ExitCode {
     let goes_on = time_left(limit);
     for late in 0..=most_late {
         let mut is_all = true;
-        for (ids, who) in [(Ids::Own, "two producers"), (Ids::Same, "a takeover")] {
+        for (ids, who) in [(Ids::Own, "two producers"), (Ids::Same, "shared transactional ID")] {
             let (covered, took) =
                 timed(|| exhaust(Bound { ids, late, lying_disk: false }, &goes_on));
             let covered = match covered {
@@ -493,7 +502,7 @@ fn exhaust_and_report(limit: Duration, most_late: u32) -> ExitCode {
             };
             let (states, runs, seconds) = (covered.states, covered.runs, took.as_secs_f64());
             let done = if covered.is_done { "" } else { ", not finished" };
-            say!("{who}, {late} late: {states} states, {runs} runs, {seconds:.1} s{done}");
+            say!("{who}, {late} delayed: {states} states, {runs} runs, {seconds:.1} s{done}");
             if let Some((schedule, failure)) = covered.found {
                 out::found(failure.exit_code());
                 say!("{failure}");
@@ -501,22 +510,28 @@ fn exhaust_and_report(limit: Duration, most_late: u32) -> ExitCode {
                 return ExitCode::from(failure.exit_code());
             }
             if !covered.is_done {
-                say!("nothing found; time was up before all schedules with {late} late were tried");
+                say!(
+                    "no violations found; time limit reached before all schedules with {late} \
+                     delayed events were tried"
+                );
                 return ExitCode::SUCCESS;
             }
             is_all &= covered.is_all;
         }
         if is_all {
-            say!("nothing found; these were all schedules there are");
+            say!("no violations found; all schedules were tried");
             return ExitCode::SUCCESS;
         }
     }
-    say!("nothing found; schedules in which more is late were not tried");
+    say!("no violations found; schedules with more delayed events were not tried");
     ExitCode::SUCCESS
 }
 
-/// Says whether there is time left.
-#[allow(clippy::disallowed_methods, reason = "how long to look is no part of what is looked at")]
+/// Returns a closure that returns `true` until `limit` has elapsed.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the time limit bounds the search and does not affect a run"
+)]
 fn time_left(limit: Duration) -> impl Fn() -> bool {
     let began = Instant::now();
     move || began.elapsed() < limit
@@ -531,26 +546,26 @@ fn run_canary(save: Option<&Path>) -> ExitCode {
         }
     };
     let Some(failure) = &run.failure else { return ExitCode::from(1) };
-    say!("found, as it has to be: {failure}");
+    say!("canary detected as expected: {failure}");
     let text = save.map(|path| {
         let text = recorded.to_file(None, &run, failure, &commit());
         text.map_err(std::io::Error::other).and_then(|text| std::fs::write(path, text))
     });
     if let Some(Err(error)) = text {
-        say!("not saved: {error}");
+        say!("failed to save the run: {error}");
         return ExitCode::from(1);
     }
     ExitCode::SUCCESS
 }
 
-/// Prints what the oracles find in a file, one finding a line.
+/// Checks a history file and prints one line per violation.
 fn judge_file(file: &Path) -> ExitCode {
     let read = std::fs::read_to_string(file).map_err(|error| error.to_string());
     let history =
         read.and_then(|text| History::from_json_lines(&text).map_err(|error| error.to_string()));
     match history {
         Err(why) => {
-            eprintln!("{}: {why}", file.display());
+            eprintln!("failed to read history {}: {why}", file.display());
             ExitCode::FAILURE
         }
         Ok(history) => {
@@ -558,7 +573,7 @@ fn judge_file(file: &Path) -> ExitCode {
             let failure = (!found.is_empty()).then(|| Failure::Violations(found.clone()));
             out::found(failure.map_or(0, |failure| failure.exit_code()));
             found.iter().for_each(|violation| say!("{violation}"));
-            say!("{} events, {} findings", history.entries.len(), found.len());
+            say!("{} events, {} violations", history.entries.len(), found.len());
             if found.is_empty() {
                 ExitCode::SUCCESS
             } else {
@@ -572,7 +587,7 @@ fn run_one(seed: Seed, trace: Option<TraceOf>, page: Option<&Path>) -> ExitCode 
     say!("{seed}");
     let run = run_seed(seed, trace_of(trace, page));
     say!(
-        "hash {:016x}, {} inputs, {} operations, {} lives, {:.3} simulated s",
+        "hash {:016x}, {} inputs, {} operations, {} broker starts, {:.3} simulated s",
         run.hash,
         run.inputs,
         run.operations,
@@ -587,7 +602,8 @@ fn run_one(seed: Seed, trace: Option<TraceOf>, page: Option<&Path>) -> ExitCode 
     tell_run(run, page, &format!("Seed {}", seed.number), command)
 }
 
-/// Writes a run's page, says what was found, and gives back the exit code for it.
+/// Writes the HTML timeline if requested, prints the failure if there is one, and returns the exit
+/// code.
 fn tell_run(mut run: Run, page: Option<&Path>, title: &str, command: String) -> ExitCode {
     let written = write_page(page, title, command, &mut run);
     match run.failure {

@@ -1,7 +1,7 @@
-//! Counts the core's coverage marks.
+//! Counts hits of the core's coverage marks.
 //!
-//! One global `tracing` subscriber, counts per thread: a thread explores one world at a time and
-//! takes the counts between worlds, so threads never meet.
+//! There is one global `tracing` subscriber, and the counts are thread-local. A thread runs one
+//! world at a time and takes the counts between worlds, so no synchronization is needed.
 
 use std::cell::Cell;
 use std::sync::Once;
@@ -12,7 +12,7 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Metadata, Subscriber};
 use verdict_core::marks::{Mark, TARGET};
 
-/// Room for more marks than the core will ever have.
+/// The number of counters, which must exceed the number of marks in the core.
 const SLOTS: usize = 512;
 
 thread_local! {
@@ -20,28 +20,29 @@ thread_local! {
     static TOTAL: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Installs the counter; the first call of the process does, later ones are free.
+/// Installs the subscriber. Only the first call in a process has an effect.
 pub fn install() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
-        // Somebody else's subscriber (a test's) stays: then marks are simply not counted.
+        // If a subscriber is already installed, for example by a test, it stays and marks are not
+        // counted.
         let _ = tracing::subscriber::set_global_default(Counter);
     });
 }
 
-/// How often a mark was hit on this thread since the last [`take`].
+/// Returns how often a mark was hit on this thread since the last [`take`].
 #[must_use]
 pub fn count(mark: Mark) -> u64 {
     COUNTS.with(|counts| counts[mark as usize % SLOTS].get())
 }
 
-/// How many marks were hit on this thread since the last [`take`].
+/// Returns the total number of mark hits on this thread since the last [`take`].
 #[must_use]
 pub fn total() -> u64 {
     TOTAL.get()
 }
 
-/// The counts of this thread, in the order of [`Mark::ALL`], and back to zero.
+/// Returns this thread's counts, in the order of [`Mark::ALL`], and resets them.
 #[must_use]
 pub fn take() -> Vec<u64> {
     TOTAL.set(0);
@@ -54,7 +55,8 @@ pub fn take() -> Vec<u64> {
     })
 }
 
-/// Does something whose marks do not count: a night is to say what brokers in worlds have reached.
+/// Runs `work` without counting its marks, so that coverage reports show only what the brokers in a
+/// world reached.
 pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
     let (counts, total) = (COUNTS.with(Clone::clone), TOTAL.get());
     let result = work();
@@ -63,7 +65,7 @@ pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// The names of the marks that were hit, of counts in the order of [`Mark::ALL`].
+/// Returns the names of the marks that were hit. `counts` is in the order of [`Mark::ALL`].
 #[must_use]
 pub fn names_hit(counts: &[u64]) -> Vec<String> {
     let hit = Mark::ALL.iter().zip(counts).filter(|&(_, &count)| count > 0);

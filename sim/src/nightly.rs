@@ -1,8 +1,8 @@
-//! The nightly run: hours of seeds, with the alarm tested first.
+//! The nightly run: checks the canary, then explores seeds for hours.
 //!
-//! It fails when the canary is not found, when a seed fails, when a mark stays at zero for
-//! [`SEEDS_TO_HIT`] seeds, or when another process gives other hashes. A stop (Ctrl-C) ends it
-//! like its time does: with everything that was found.
+//! It fails if the canary is not detected, a seed fails, a mark is not hit within [`SEEDS_TO_HIT`]
+//! seeds, or a second process computes a different hash. Ctrl-C has the same effect as the time
+//! limit: the run stops and reports its results.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,37 +18,38 @@ use crate::report::{SEEDS_TO_HIT, averages, marks_due, progress, speed};
 use crate::save::{commit, save_seed, save_shrunk, shrunk_name};
 use crate::say;
 
-/// What to do at night.
+/// The configuration of a nightly run.
 #[derive(Clone, Debug)]
 pub struct Nightly {
-    /// For how long.
+    /// The duration of the exploration.
     pub time: Duration,
-    /// On how many threads.
+    /// The number of threads.
     pub jobs: usize,
     /// The first seed.
     pub from: u64,
-    /// Where failures go.
+    /// The directory in which failing seeds are saved.
     pub save: PathBuf,
-    /// How often to say how far it is.
+    /// The interval between progress lines.
     pub every: Duration,
-    /// How long each failure may be shrunk.
+    /// The time limit for shrinking each failure.
     pub shrink: Duration,
-    /// How many seeds another process runs again.
+    /// The number of seeds that a second process reruns to check determinism.
     pub sample: u64,
 }
 
-/// How a night ended.
+/// The result of a nightly run.
 #[derive(Clone, Debug)]
 pub struct Night {
-    /// The seeds.
+    /// The totals over all seeds.
     pub summary: Summary,
-    /// Everything that has to be looked at, in words.
+    /// A description of each problem found.
     pub complaints: Vec<String>,
-    /// 0, or what tells the worst finding from others.
+    /// The exit code of the most severe failure, or 0.
     pub exit_code: u8,
 }
 
-/// The worst of exit codes: a broken invariant, then safety, nondeterminism, liveness.
+/// Returns the most severe exit code. The order is broken invariant, safety, nondeterminism,
+/// liveness.
 #[must_use]
 pub fn worst(codes: impl Iterator<Item = u8>) -> u8 {
     let rank = |code: u8| [127, 129, 130, 128].iter().position(|&known| known == code);
@@ -56,15 +57,18 @@ pub fn worst(codes: impl Iterator<Item = u8>) -> u8 {
 }
 
 impl Nightly {
-    /// Runs until the time is over or somebody stops it. Prints as it goes.
+    /// Runs until the time limit is reached or `stop` is set, and prints progress.
     #[must_use]
-    #[allow(clippy::disallowed_methods, reason = "how long a night is, is no part of any run")]
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the time limit bounds the exploration and does not affect a run"
+    )]
     pub fn run(&self, stop: &AtomicBool) -> Night {
         let began = Instant::now();
         let mut complaints = Vec::new();
         match canary::ring() {
             Err(silent) => complaints.push(format!("CANARY: {silent}")),
-            Ok(_) => say!("canary: found, as it has to be"),
+            Ok(_) => say!("canary: detected as expected"),
         }
         let commit = commit();
         let said = Mutex::new(Instant::now());
@@ -77,20 +81,20 @@ impl Nightly {
             ..Exploration::default()
         };
         let failing = |seed: u64, failure: &Failure| {
-            // Nobody may read any more: it is saved before it is said.
+            // Save before printing, because printing exits the process if stdout is closed.
             let saved = save_seed(&self.save, seed.into(), &commit);
             out::found(failure.exit_code());
             say!("seed {seed}: {failure}");
             match saved {
                 Ok(path) => say!("  saved: {}", path.display()),
-                Err(error) => say!("  not saved: {error}"),
+                Err(error) => say!("  failed to save the seed: {error}"),
             }
         };
         let summary = explore_until(plan, stop, failing, |summary, _, _| {
             if began.elapsed() >= self.time {
                 stop.store(true, Ordering::Relaxed);
             }
-            let mut said = said.lock().expect("no thread panics while it prints");
+            let mut said = said.lock().expect("the progress lock should not be poisoned");
             if said.elapsed() >= self.every {
                 *said = Instant::now();
                 say!("{}", progress(summary, began.elapsed(), self.jobs));
@@ -107,7 +111,7 @@ impl Nightly {
         }));
         let due = marks_due(&summary);
         if summary.seeds >= SEEDS_TO_HIT && !due.is_empty() {
-            complaints.push(format!("not hit in {} seeds: {}", summary.seeds, due.join(" ")));
+            complaints.push(format!("marks not hit in {} seeds: {}", summary.seeds, due.join(" ")));
         }
         let second = self.second_process();
         if let Err(differs) = &second {
@@ -121,7 +125,7 @@ impl Nightly {
         Night { summary, complaints, exit_code: worst(codes.into_iter()) }
     }
 
-    /// Shrinks the first failure of every oracle; the others are most often the same.
+    /// Shrinks the first failure of each oracle. Later ones usually have the same cause.
     fn shrink_all(&self, summary: &Summary, commit: &str) {
         let mut seen = Vec::new();
         for (seed, failure) in &summary.failures {
@@ -138,14 +142,14 @@ impl Nightly {
                     shrunk.run.steps(),
                     target.display()
                 ),
-                Ok(None) => say!("seed {seed}: fails no more when it is run again"),
-                Err(error) => say!("seed {seed}: not saved: {error}"),
+                Ok(None) => say!("seed {seed}: the failure did not reproduce"),
+                Err(error) => say!("seed {seed}: failed to save the shrunk run: {error}"),
             }
         }
     }
 
-    /// Asks another process for the hash of a sample. An error says that there is none, or that it
-    /// does not agree.
+    /// Compares the hash of a sample of seeds with the hash from a second process. Fails if the
+    /// process cannot be started or the hashes differ.
     fn second_process(&self) -> Result<(), String> {
         let (from, seeds, jobs) = (self.from, self.sample, self.jobs);
         let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
@@ -156,13 +160,14 @@ impl Nightly {
                 .args(["--from", &self.from.to_string()])
                 .output()
         });
-        let output = output.map_err(|error| format!("no second process: {error}"))?;
+        let output =
+            output.map_err(|error| format!("failed to start a second process: {error}"))?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let there = text.split_whitespace().next().unwrap_or("nothing");
         if there == here {
             return Ok(());
         }
-        Err(format!("nondeterminism: {here} here, {there} in another process"))
+        Err(format!("nondeterminism: hash {here} in this process, {there} in a second process"))
     }
 
     fn screen(
@@ -172,21 +177,21 @@ impl Nightly {
         agrees: bool,
         took: Duration,
     ) -> String {
-        let sample = format!("; {} seeds agree in two processes", self.sample);
+        let sample = format!("; {} seeds have the same hash in a second process", self.sample);
         let mut lines = vec![
-            "== the night".to_owned(),
+            "== nightly summary".to_owned(),
             speed(summary, took, self.jobs),
             averages(summary),
             format!("seeds {} to {}", self.from, self.from + summary.seeds),
             format!("hash {:016x}{}", summary.hash, if agrees { &*sample } else { "" }),
-            format!("{} marks that these worlds drive never hit", marks_due(summary).len()),
-            format!("{} failing seeds, in {}", summary.failures.len(), self.save.display()),
+            format!("{} coverage marks never hit", marks_due(summary).len()),
+            format!("{} failing seeds, saved in {}", summary.failures.len(), self.save.display()),
         ];
         lines.extend(complaints.iter().take(12).map(|complaint| format!("FAILED {complaint}")));
         if complaints.len() > 12 {
             lines.push(format!("and {} more", complaints.len() - 12));
         }
-        lines.push(if complaints.is_empty() { "nothing found" } else { "FAILED" }.to_owned());
+        lines.push(if complaints.is_empty() { "no failures" } else { "FAILED" }.to_owned());
         lines.join("\n")
     }
 }
@@ -196,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_of_findings_is_a_broken_invariant_then_safety() {
+    fn worst_exit_code_prefers_broken_invariant_then_safety() {
         assert_eq!(worst([128, 129, 127].into_iter()), 127);
         assert_eq!(worst([128, 130, 129].into_iter()), 129);
         assert_eq!(worst([128, 1].into_iter()), 128);

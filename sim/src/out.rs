@@ -1,5 +1,5 @@
-//! Standard output. Whoever reads it may stop, as `head` does: that ends the program quietly, with
-//! the exit code of what was found until then.
+//! Writes to standard output. If the reader closes the pipe, as `head` does, the process exits
+//! silently with the exit code of the worst failure so far.
 
 use std::fmt::Arguments;
 use std::io::{Error, ErrorKind, Write};
@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use crate::nightly::worst;
 
-/// The exit code of the worst that was found.
+/// The exit code of the worst failure so far.
 static FOUND: AtomicU8 = AtomicU8::new(0);
 
-/// Something with this exit code was found; 0 says that nothing was.
+/// Records the exit code of a failure. 0 means no failure.
 pub fn found(code: u8) {
     let worse = |known: u8| Some(worst([known, code].into_iter()));
-    // It never declines.
+    // The closure always returns `Some`, so the update cannot fail.
     let _ = FOUND.fetch_update(Ordering::Relaxed, Ordering::Relaxed, worse);
 }
 
-/// Writes a line.
+/// Writes a line, or exits the process if the write fails.
 pub fn line(text: Arguments<'_>) {
     let mut out = std::io::stdout().lock();
     if let Err(error) = out.write_fmt(text).and_then(|()| out.write_all(b"\n")) {
@@ -27,16 +27,16 @@ pub fn line(text: Arguments<'_>) {
     }
 }
 
-/// Nothing can be written any more.
+/// Exits the process after a failed write.
 fn end(error: &Error) -> ! {
     if error.kind() == ErrorKind::BrokenPipe {
         exit(FOUND.load(Ordering::Relaxed).into());
     }
-    eprintln!("standard output: {error}");
+    eprintln!("failed to write to standard output: {error}");
     exit(1);
 }
 
-/// Writes a line, as `println!` does, and ends the program quietly when nobody reads it.
+/// Writes a line like `println!`, but exits silently if standard output is a closed pipe.
 #[macro_export]
 macro_rules! say {
     ($($text:tt)*) => {
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_found_is_the_worst_of_it() {
+    fn worst_exit_code_is_retained() {
         for (code, then) in [(0, 0), (128, 128), (129, 129), (128, 129), (0, 129), (127, 127)] {
             found(code);
             assert_eq!(FOUND.load(Ordering::Relaxed), then, "after {code}");

@@ -1,4 +1,4 @@
-//! A run as an HTML file.
+//! Writes the timeline of a run as an HTML file.
 
 use std::path::Path;
 
@@ -6,12 +6,12 @@ use verdict_page::{Story, render};
 
 use crate::explore::{Failure, Run};
 
-/// Writes the page of a run that was told. `facts` are what there is to know of it: a name and a
-/// value each.
+/// Writes the HTML page of a run that recorded a timeline. `facts` are name-value pairs that
+/// describe the run.
 ///
 /// # Errors
 ///
-/// Those of the file.
+/// Fails if the file cannot be written.
 pub fn write(
     path: &Path,
     title: &str,

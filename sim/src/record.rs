@@ -1,8 +1,9 @@
-//! Recorded runs: a violation as a file that any build can run again.
+//! Recorded runs: a failing run saved as a file that any build can replay.
 //!
-//! The file is a scenario file with `[recorded]`: `replay` takes it, and so does the test that
-//! replays `seeds/`. It names the commit and the configuration hash of its world; on another
-//! commit the same choices may mean another world, which is said and run all the same.
+//! The file is a scenario file with a `[recorded]` table. It is read by `replay` and by the test
+//! that replays `seeds/`. It stores the commit and the configuration hash of its world. On another
+//! commit the same choices may generate a different world; `replay` prints a note and runs it
+//! anyway.
 
 use std::collections::BTreeMap;
 
@@ -15,36 +16,36 @@ use crate::scenario::{Found, Scenario};
 use crate::trace::Trace;
 use crate::world::{Cuts, Seed};
 
-/// A run that can be repeated.
+/// A run that can be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedRun {
-    /// The choices.
+    /// The choice log.
     pub choices: Recording,
-    /// What shrinking left out.
+    /// The parts of the plan that shrinking removed.
     pub cuts: Cuts,
 }
 
-/// The table `[recorded]` of a file.
+/// The `[recorded]` table of a file.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct RecordedTable {
-    /// The hash of the plan that the choices draw.
+    /// The hash of the plan that the choices generate.
     pub config: String,
     /// The hash of the run's trace.
     pub hash: String,
-    /// Client operations and faults that are left.
+    /// The number of remaining client operations and faults.
     pub steps: u64,
-    /// What shrinking left out.
+    /// The parts of the plan that shrinking removed.
     #[serde(default)]
     pub cuts: Vec<String>,
-    /// Marks that the run hits.
+    /// The marks that the run hits.
     #[serde(default)]
     pub marks: Vec<String>,
-    /// The choices, by lane.
+    /// The choices, by choice stream.
     pub choices: BTreeMap<String, String>,
 }
 
-/// A recorded run as it is written.
+/// The serialized form of a recorded run.
 #[derive(Clone, Debug, Serialize)]
 struct RecordedFile {
     title: String,
@@ -56,7 +57,7 @@ struct RecordedFile {
 }
 
 impl RecordedRun {
-    /// Runs a seed and records it.
+    /// Runs a seed and records its choices.
     #[must_use]
     pub fn of_seed(seed: impl Into<Seed>) -> (Self, Run) {
         let mut run = record_seed(seed.into(), Trace::quiet());
@@ -64,37 +65,37 @@ impl RecordedRun {
         (Self { choices, cuts: Cuts::default() }, run)
     }
 
-    /// Runs it again.
+    /// Replays the run.
     #[must_use]
     pub fn run(&self, trace: Trace) -> Run {
         run_recorded(&self.choices, &self.cuts, trace)
     }
 
-    /// How many steps it has: operations of clients that were planned and not cut, and faults
-    /// that struck.
+    /// Returns the number of steps: planned client operations that were not removed, plus faults
+    /// that fired.
     #[must_use]
     pub fn steps(&self) -> usize {
         plan_of(&self.choices, &self.cuts).size() + self.choices.faults()
     }
 
-    /// The hash of its plan.
+    /// Returns the hash of the run's plan.
     #[must_use]
     pub fn config(&self) -> String {
         format!("{:016x}", config_hash(&plan_of(&self.choices, &self.cuts)))
     }
 
-    /// Reads the table of a file.
+    /// Builds a recorded run from a `[recorded]` table.
     ///
     /// # Errors
     ///
-    /// When a choice or a cut is none, in words.
+    /// Returns a message if an entry of `choices` or `cuts` is invalid.
     pub fn from_table(table: &RecordedTable) -> Result<Self, String> {
         let choices = Recording::from_texts(&table.choices).map_err(|error| error.to_string())?;
-        let cuts = Cuts::from_texts(&table.cuts).ok_or("a cut that is none")?;
+        let cuts = Cuts::from_texts(&table.cuts).ok_or("invalid entry in recorded.cuts")?;
         Ok(Self { choices, cuts })
     }
 
-    /// The table of a file.
+    /// Builds the `[recorded]` table for this run.
     #[must_use]
     pub fn to_table(&self, run: &Run) -> RecordedTable {
         RecordedTable {
@@ -107,11 +108,11 @@ impl RecordedRun {
         }
     }
 
-    /// The text of its file.
+    /// Serializes the run and its failure as TOML.
     ///
     /// # Errors
     ///
-    /// When it cannot be written as TOML.
+    /// Fails if serialization fails.
     pub fn to_file(
         &self,
         seed: Option<u64>,
@@ -138,12 +139,12 @@ impl RecordedRun {
         })
     }
 
-    /// The text of a file that goes on showing what `kept` does: its title, the marks that have to be
-    /// hit, and what was found once.
+    /// Serializes the run as a replacement for the scenario `kept`, preserving its title, its
+    /// required marks and its original failure.
     ///
     /// # Errors
     ///
-    /// When it cannot be written as TOML.
+    /// Fails if serialization fails.
     pub fn to_kept_file(&self, kept: &Scenario, run: &Run) -> Result<String, toml::ser::Error> {
         toml::to_string_pretty(&RecordedFile {
             title: kept.title.clone(),

@@ -1,4 +1,4 @@
-//! Failing seeds as files: recorded, and shrunk when there is time.
+//! Saves failing seeds as recorded runs, and saves shrunk runs.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::shrink::{Shrunk, shrink, shrink_to_marks};
 use crate::trace::Trace;
 use crate::world::Seed;
 
-/// The commit that is checked out, as far as git knows.
+/// Returns the checked-out commit according to `git describe`, or `unknown`.
 #[must_use]
 pub fn commit() -> String {
     let output =
@@ -22,14 +22,17 @@ pub fn commit() -> String {
         .map_or_else(|| "unknown".to_owned(), |text| text.trim().to_owned())
 }
 
-/// Records a failing seed into `seed-N.toml`.
+/// Records a failing seed and saves it as `seed-N.toml`.
 ///
 /// # Errors
 ///
-/// When the seed does not fail when it runs again, or the file cannot be written.
+/// Fails if the failure does not reproduce or the file cannot be written.
 pub fn save_seed(folder: &Path, seed: Seed, commit: &str) -> std::io::Result<PathBuf> {
     let (recorded, run) = RecordedRun::of_seed(seed);
-    let failure = run.failure.as_ref().ok_or_else(|| std::io::Error::other("it does not fail"))?;
+    let failure = run
+        .failure
+        .as_ref()
+        .ok_or_else(|| std::io::Error::other("the failure did not reproduce"))?;
     let text = recorded
         .to_file(Some(seed.number), &run, failure, commit)
         .map_err(std::io::Error::other)?;
@@ -39,11 +42,11 @@ pub fn save_seed(folder: &Path, seed: Seed, commit: &str) -> std::io::Result<Pat
     Ok(path)
 }
 
-/// Shrinks a recorded run into a file; `None` when it finds nothing to begin with.
+/// Shrinks a recorded run and saves the result. Returns `None` if the run does not fail.
 ///
 /// # Errors
 ///
-/// When the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn save_shrunk(
     target: &Path,
     recorded: &RecordedRun,
@@ -59,11 +62,12 @@ pub fn save_shrunk(
     Ok(Some((shrunk, failure)))
 }
 
-/// Shrinks a run that finds nothing and hits the marks that its file names; `None` when it does not.
+/// Shrinks a passing run while it still hits the marks that its file requires, and saves the
+/// result. Returns `None` if the run fails or misses a mark.
 ///
 /// # Errors
 ///
-/// When the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn save_shrunk_to_marks(
     target: &Path,
     kept: &Scenario,
@@ -77,7 +81,7 @@ pub fn save_shrunk_to_marks(
     Ok(Some(shrunk))
 }
 
-/// The file that a shrunk run goes to: `x.toml` gives `x.shrunk.toml`.
+/// Returns the default path of a shrunk run: `x.shrunk.toml` for `x.toml`.
 #[must_use]
 pub fn shrunk_name(path: &Path) -> PathBuf {
     path.with_extension("shrunk.toml")

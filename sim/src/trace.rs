@@ -1,7 +1,6 @@
-//! What happened, as a line a person can follow, and as one number that two processes compare.
+//! The trace of a run: readable lines, and a hash that two processes can compare.
 //!
-//! Every event goes into a rolling 64-bit hash, whether or not anybody reads; text is made only
-//! when tracing is on.
+//! Every event is mixed into a rolling 64-bit hash. Text is formatted only if tracing is enabled.
 
 use verdict_page::Story;
 
@@ -19,17 +18,17 @@ pub struct Trace {
     teller: Option<Box<Teller>>,
 }
 
-/// How much of a run becomes lines.
+/// The level of detail of the trace lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Detail {
-    /// Clients, requests, answers, lives and faults.
+    /// Client events, requests, responses, broker restarts and faults.
     #[default]
     Events,
-    /// Also every file operation.
+    /// All events and every file operation.
     Disk,
 }
 
-/// The line before, and how often it came again.
+/// The previous line and the number of times it was repeated.
 #[derive(Clone, Debug, Default)]
 struct Last {
     who: String,
@@ -37,30 +36,30 @@ struct Last {
     repeats: u64,
 }
 
-/// What an event is about; goes into the hash.
+/// The category of an event. It is mixed into the hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum What {
-    /// An input was handed to a node.
+    /// A node received an input.
     Input = 1,
-    /// A node put something out.
+    /// A node produced an output.
     Output,
-    /// A file operation ended.
+    /// A file operation completed.
     File,
-    /// A node died, came back, stopped or went on.
+    /// A node crashed, restarted, was paused or resumed.
     Life,
-    /// A client did something.
+    /// A client event.
     Client,
-    /// The network did something.
+    /// A network event.
     Net,
     /// A clock jumped.
     Clock,
-    /// The world changed its phase.
+    /// The world entered a new phase.
     Phase,
 }
 
 impl Trace {
-    /// A trace that keeps only the hash.
+    /// Creates a trace that only computes the hash.
     #[must_use]
     pub fn quiet() -> Self {
         Self {
@@ -74,33 +73,33 @@ impl Trace {
         }
     }
 
-    /// A trace that keeps its lines.
+    /// Creates a trace that stores its lines.
     #[must_use]
     pub fn kept() -> Self {
         Self { lines: Some(Vec::new()), ..Self::quiet() }
     }
 
-    /// A trace that prints its lines.
+    /// Creates a trace that prints its lines.
     #[must_use]
     pub fn printed(detail: Detail) -> Self {
         Self { print: true, detail, ..Self::quiet() }
     }
 
-    /// The same, and the run is told for a page.
+    /// Also builds a timeline for the HTML page.
     #[must_use]
     pub fn told(mut self) -> Self {
         self.teller = Some(Box::default());
         self
     }
 
-    /// Lets the run be told, where somebody does.
+    /// Calls the closure with the timeline builder, if there is one.
     pub(crate) fn tell(&mut self, what: impl FnOnce(&mut Teller)) {
         if let Some(teller) = &mut self.teller {
             what(teller);
         }
     }
 
-    /// Takes the story, if somebody told the run.
+    /// Takes the timeline, if one was built.
     pub fn take_story(&mut self) -> Option<Story> {
         self.teller.take().map(|teller| teller.end())
     }
@@ -120,20 +119,20 @@ impl Trace {
         self.hash = mix(self.hash, number);
     }
 
-    /// Whether lines are wanted at all: ask before making text.
+    /// Returns whether lines are printed or stored. Check this before formatting text.
     #[must_use]
     pub const fn wants_lines(&self) -> bool {
         self.print || self.lines.is_some()
     }
 
-    /// Whether file operations become lines.
+    /// Returns whether file operations are traced.
     #[must_use]
     pub fn wants_files(&self) -> bool {
         self.wants_lines() && self.detail == Detail::Disk
     }
 
-    /// Adds a line. One that says the same as the line before is counted instead, when files are
-    /// not asked for: readers ask again and again.
+    /// Adds a line. Consumers poll repeatedly, so at [`Detail::Events`] a repeat of the previous
+    /// line is only counted.
     pub fn line(&mut self, now_us: u64, who: &str, text: &str) {
         if !self.wants_lines() {
             return;
@@ -145,7 +144,11 @@ impl Trace {
             }
             let repeats = core::mem::take(&mut self.last.repeats);
             if repeats > 0 {
-                self.put(now_us, "", &format!("... {} {repeats} times more", self.last.who));
+                self.put(
+                    now_us,
+                    "",
+                    &format!("... {} repeats this {repeats} more times", self.last.who),
+                );
             }
             who.clone_into(&mut self.last.who);
             text.clone_into(&mut self.last.text);
@@ -153,7 +156,8 @@ impl Trace {
         self.put(now_us, who, text);
     }
 
-    /// A line that parts what comes from what was: a node dies or comes back, faults end.
+    /// Adds a line that starts a new section, such as a crash, a restart or the end of fault
+    /// injection.
     pub fn heading(&mut self, now_us: u64, who: &str, text: &str) {
         self.line(now_us, who, &format!("==== {text}"));
     }
@@ -168,24 +172,24 @@ impl Trace {
         }
     }
 
-    /// The hash of everything so far.
+    /// Returns the hash of all events so far.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many events there were.
+    /// Returns the number of events.
     #[must_use]
     pub const fn events(&self) -> u64 {
         self.events
     }
 
-    /// Takes the lines kept.
+    /// Takes the stored lines.
     pub fn take_lines(&mut self) -> Vec<String> {
         self.lines.take().unwrap_or_default()
     }
 
-    /// The lines kept.
+    /// Returns the stored lines.
     #[must_use]
     pub fn lines(&self) -> &[String] {
         self.lines.as_deref().unwrap_or(&[])
@@ -199,13 +203,13 @@ pub const fn mix(hash: u64, number: u64) -> u64 {
     (x ^ (x >> 29)).rotate_left(17).wrapping_mul(0x94d0_49bb_1331_11eb)
 }
 
-/// A hash of bytes, eight at a time.
+/// Hashes bytes, eight at a time.
 #[must_use]
 pub fn hash_bytes(bytes: &[u8]) -> u64 {
     let mut hash = bytes.len() as u64;
     let mut words = bytes.chunks_exact(8);
     for word in &mut words {
-        hash = mix(hash, u64::from_le_bytes(word.try_into().expect("a chunk of eight has eight")));
+        hash = mix(hash, u64::from_le_bytes(word.try_into().expect("a chunk should have 8 bytes")));
     }
     let mut rest = [0; 8];
     rest[..words.remainder().len()].copy_from_slice(words.remainder());

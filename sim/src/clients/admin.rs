@@ -1,10 +1,11 @@
-//! An administrator and a careless application in one: what happens beside the records and
-//! offsets that the oracles know.
+//! An admin client that also acts as a misbehaving application. It generates traffic alongside the
+//! records and offsets that the oracles check.
 //!
-//! It creates, fills, reads and deletes a topic of its own ([`SIDE_TOPIC`]) that transactions of
-//! others run over, asks for offsets by timestamp, deletes records where the world has that, and
-//! sends what must be refused. In some worlds it moves the level of `transaction.version`, too, and
-//! back once the faults are over. Nobody judges its answers; the others must not suffer from it.
+//! It creates, writes to and deletes its own topic ([`SIDE_TOPIC`]), which other clients'
+//! transactions also write to. It looks up offsets by timestamp, deletes records if the world
+//! enables that, and sends requests that must be rejected. In some worlds it also changes
+//! `transaction.version` and restores it once fault injection has ended. Its responses are not
+//! checked; the point is that the other clients are unaffected.
 
 use kacrab_protocol::generated as k;
 use verdict_core::io::ConnId;
@@ -19,52 +20,54 @@ use crate::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Outcome, Part};
 use crate::world::Env;
 
-/// What a call was for.
+/// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// A record that has to be refused.
+    /// Produces a record that must be rejected.
     Refused(u64),
-    /// The level of a feature is to be what it was.
+    /// Restores the original level of `transaction.version`.
     LevelBack,
     Other,
 }
 
-/// An administrator.
+/// A simulated admin client.
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: ClientId,
     parts: Part,
-    /// Whether it deletes records of the topic that the oracles know.
+    /// Whether it deletes records from the main topic.
     trims: bool,
-    /// Whether it does so all the time, up to the end.
+    /// Whether it frequently deletes records up to the high watermark.
     trims_often: bool,
-    /// The level of transaction.version that the world began with, where it moves.
+    /// The initial level of `transaction.version`, if this client changes it.
     home_level: Option<i16>,
     /// Whether it commits offsets for many groups with long names.
     pub(crate) speaks_for_many: bool,
-    /// The next sequence of the producer that such a one is, whatever became of its topic.
+    /// The next sequence number, if it produces idempotently. Not reset when the topic is
+    /// recreated.
     sequence: i32,
-    /// How the move back is called: Apache Kafka tells upgrades from downgrades.
+    /// The upgrade type of the request that restores the level. Apache Kafka distinguishes upgrades
+    /// from downgrades.
     upgrade_type: i8,
     session: Session<Kind>,
     next_us: u64,
     done: bool,
 }
 
-/// Partitions of its topic.
+/// The number of partitions of the side topic.
 pub(crate) const SIDE_PARTS: i32 = 3;
-/// A producer id that no broker of these worlds gives out.
+/// A producer ID that no simulated broker allocates.
 const PID: i64 = 1 << 40;
-/// Length of a long name: the offsets of a few such groups exceed a small batch.
+/// The length of a long group name. The offsets of a few such groups exceed a small batch.
 const LONG_NAME_BYTES: usize = 9_000;
-/// Kafka's numbers of an upgrade and of a downgrade that may lose something.
+/// Kafka's UpdateFeatures upgrade types: upgrade and unsafe downgrade.
 const UPGRADE: i8 = 1;
 const DOWNGRADE: i8 = 3;
-/// How far before or after now its timestamps are, in ms.
+/// One day in milliseconds, used to build timestamps that are too far in the future.
 const DAY_MS: i64 = 86_400_000;
 
 impl Admin {
-    /// An administrator of a world whose topic has so many partitions.
+    /// Creates an admin client for a main topic with `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, parts: Part, trims: bool) -> Self {
         let session = Session::new(client, 1);
@@ -83,21 +86,23 @@ impl Admin {
         }
     }
 
-    /// The same, deleting all records of a partition again and again.
+    /// Sets whether the client frequently deletes all records of a partition.
     #[must_use]
     pub const fn with_frequent_trims(mut self, often: bool) -> Self {
         self.trims_often = often;
         self
     }
 
-    /// The same, moving the level of transaction.version away from this one, and back in the end.
+    /// Makes the client change `transaction.version` during the run and restore the given level at
+    /// the end.
     #[must_use]
     pub const fn moving_levels(mut self, home: i16) -> Self {
         self.home_level = Some(home);
         self
     }
 
-    /// Whether the others cannot end what they began before it is done.
+    /// Returns whether the client changes `transaction.version`. If so, the other clients cannot
+    /// finish until it has restored the level.
     pub(crate) const fn moves_levels(&self) -> bool {
         self.home_level.is_some()
     }
@@ -107,7 +112,7 @@ impl Admin {
     }
 
     pub(super) fn waits_for(&self) -> String {
-        format!("its last act, or level {:?}", self.home_level)
+        format!("its last request, or the return to transaction.version {:?}", self.home_level)
     }
 
     pub(super) fn heal(&mut self, env: &mut Env) {
@@ -126,7 +131,7 @@ impl Admin {
         self.session.call(env, Kind::LevelBack, 2, request);
     }
 
-    /// It dies, and the next one goes on.
+    /// Simulates a crash of the client. The next instance continues the workload.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
             match call.kind {
@@ -166,8 +171,10 @@ impl Admin {
         }
         if let Kind::Refused(app) = call.kind {
             if super::code_of(&response) == super::codes::NONE {
-                // The oracles will say that it is there although it says it was refused.
-                env.say(self.client, || "a record was taken that had to be refused".to_owned());
+                // The record is reported as failed anyway, so the oracles will flag it in the log.
+                env.say(self.client, || {
+                    "the broker accepted a record that it should have rejected".to_owned()
+                });
             }
             self.was_refused(env, app);
         }
@@ -199,7 +206,7 @@ impl Admin {
         }
         if self.speaks_for_many && env.choices.of(self.client).below(Label::Decision, 2) == 1 {
             let group = env.choices.of(self.client).below(Label::Target, 8);
-            // Some expire soon, the others go with the topic.
+            // Offsets of even groups expire soon. The others are deleted with the topic.
             let retention_ms = if group.is_multiple_of(2) { 1_500 } else { -1 };
             let group = format!("gm{group}{}", "x".repeat(LONG_NAME_BYTES));
             return self.session.call(env, Kind::Other, 4, offset_commit(&group, 0, retention_ms));
@@ -227,14 +234,14 @@ impl Admin {
         self.session.call(env, Kind::Other, version, request);
     }
 
-    /// Records for every partition of its topic.
+    /// Builds a Produce request with a record for every partition of the side topic.
     fn fill(&mut self, env: &mut Env, acks: i16) -> Request {
         let mut writer = Writer { pid: -1, epoch: -1, sequence: -1, transactional: false };
         let mut at_ms = env.wall_ms();
         if self.speaks_for_many {
             writer = Writer { pid: PID, epoch: 0, sequence: self.sequence, transactional: false };
             self.sequence += 1;
-            // Now and then one that is refused, perhaps the first of all.
+            // Occasionally use a timestamp that is rejected, possibly in the very first batch.
             at_ms +=
                 [0, 0, 0, 2 * DAY_MS][env.choices.of(self.client).below(Label::Count, 4) as usize];
         }
@@ -255,14 +262,14 @@ impl Admin {
         })
     }
 
-    /// The same without waiting for an answer, which never comes.
+    /// Produces to the side topic with `acks=0`, so there is no response.
     fn fill_and_forget(&mut self, env: &mut Env) {
         let request = self.fill(env, 0);
         env.send_aside(self.client, 9, request, 0);
         self.rest(env);
     }
 
-    /// A record of the day after tomorrow, to the topic that the oracles know.
+    /// Produces a record with a timestamp two days in the future to the main topic.
     fn break_the_clock(&mut self, env: &mut Env, part: Part) {
         let app = env.next_app();
         let writer = Writer { pid: -1, epoch: -1, sequence: -1, transactional: false };
@@ -273,7 +280,8 @@ impl Admin {
     }
 }
 
-/// The level of transaction.version. Refused when it is not the kind of move that it says it is.
+/// Builds a request that sets `transaction.version`. The broker rejects it if `upgrade_type` does
+/// not match the direction of the change.
 fn update_level(level: i16, upgrade_type: i8) -> Request {
     let update = k::update_features_request::FeatureUpdateKey {
         feature: text("transaction.version"),
@@ -289,7 +297,7 @@ fn update_level(level: i16, upgrade_type: i8) -> Request {
 }
 
 fn create_side_topic() -> Request {
-    // What is sent to it is put into another codec.
+    // Makes the broker recompress the batches that it receives.
     let codec = k::create_topics_request::CreatableTopicConfig {
         name: text("compression.type"),
         value: Some(text("lz4")),
@@ -317,12 +325,13 @@ fn delete_side_topic() -> Request {
     })
 }
 
-/// `timestamp_ms`: -2 asks for the first offset.
+/// Builds a `read_uncommitted` ListOffsets request. A `timestamp_ms` of -2 requests the earliest
+/// offset.
 pub(crate) fn list_offsets(topic: &str, part: Part, timestamp_ms: i64) -> Request {
     list(topic, part, timestamp_ms, false)
 }
 
-/// Where a partition ends, in either isolation.
+/// Builds a ListOffsets request for the latest offset at the given isolation level.
 pub(super) fn list_end(topic: &str, part: Part, committed: bool) -> Request {
     list(topic, part, -1, committed)
 }
@@ -347,7 +356,7 @@ pub(crate) fn list(topic: &str, part: Part, timestamp_ms: i64, committed: bool) 
     })
 }
 
-/// `offset`: -1 deletes all there is.
+/// Builds a DeleteRecords request. An `offset` of -1 deletes up to the high watermark.
 pub(crate) fn delete_records(topic: &str, part: Part, offset: i64) -> Request {
     let partition = k::delete_records_request::DeleteRecordsPartition {
         partition_index: i32::from(part),
@@ -366,10 +375,10 @@ pub(crate) fn delete_records(topic: &str, part: Part, offset: i64) -> Request {
     })
 }
 
-/// An offset of the side topic; `retention_ms` -1 keeps it for as long as the broker does, -2 makes
-/// it one that is refused.
+/// Builds an OffsetCommit request for the side topic. A `retention_ms` of -1 uses the broker's
+/// retention, and -2 builds a request that is rejected.
 fn offset_commit(group: &str, part: i32, retention_ms: i64) -> Request {
-    // Metadata too long, so that nothing is left to be written.
+    // The metadata is too long, so the request leaves nothing to write.
     let metadata = (retention_ms == -2).then(|| text(&"x".repeat(5_000)));
     let partition = k::offset_commit_request::OffsetCommitRequestPartition {
         partition_index: part,

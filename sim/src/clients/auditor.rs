@@ -1,8 +1,9 @@
-//! The client that comes first and last: it creates the topic, and at the end reads every
-//! partition in both isolations and every group's offsets.
+//! The auditor creates the topic at the start of a run. At the end it reads every partition at both
+//! isolation levels and fetches every group's offsets.
 //!
-//! A partition is read committed first: that waits until no transaction is open in it, so the
-//! log that the oracles judge all other fetches by, read after it, is the whole one.
+//! It reads each partition with `read_committed` first, which waits until no transaction is open.
+//! The `read_uncommitted` pass that follows therefore sees the complete log, against which the
+//! oracles check all other fetches.
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
@@ -23,21 +24,21 @@ use crate::world::Env;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Create,
-    /// The group's coordinator, so that its internal topic is there too.
+    /// Finds the group's coordinator, which also creates the offsets topic.
     Find {
         group: u16,
     },
-    /// The first offset of a group whose members consume, so that the group is never forgotten.
+    /// Commits a first offset for the group that has members, so that the group is never deleted.
     Anchor {
         group: u16,
     },
     Idle,
-    /// Where the log begins.
+    /// Looks up the log start offset.
     Earliest {
         part: Part,
         committed: bool,
     },
-    /// Until LSO and high watermark are one, from the start to the end.
+    /// Reads the whole partition once the LSO equals the high watermark.
     Read {
         part: Part,
         committed: bool,
@@ -47,43 +48,44 @@ enum Stage {
         group: u16,
         part: Part,
     },
-    /// Where each leader epoch that was read ended.
+    /// Looks up the end offset of each leader epoch that was read.
     Epochs {
         part: Part,
     },
-    /// Where the log begins, which may have moved since it was read.
+    /// Looks up the log start offset again, because it may have advanced since the read.
     Start {
         part: Part,
     },
     Done,
 }
 
-/// The auditor.
+/// The client that sets up the topic and performs the final read.
 #[derive(Clone, Debug)]
 pub struct Auditor {
     client: ClientId,
     parts: Part,
     groups: u16,
-    /// The last of the groups has members.
+    /// Whether the last group has members.
     pipeline: bool,
-    /// It does not look for the groups' coordinators before the end: who needs one does.
+    /// Whether group coordinators are looked up only at the end. The first client that needs the
+    /// offsets topic then creates it.
     finds_late: bool,
     session: Session<Stage>,
     stage: Stage,
     next_us: u64,
     seen: String,
-    /// Where each partition ends, as far as it was read.
+    /// The end offset of each partition, as read so far.
     ends: Vec<i64>,
-    /// The leader epochs of each partition's batches, as far as they were read.
+    /// The leader epochs of each partition's batches, as read so far.
     epochs: Vec<Vec<i32>>,
-    /// Where those of one partition ended.
+    /// The OffsetForLeaderEpoch response for the current partition.
     epoch_ends: Option<Box<Response>>,
 }
 
 const MAX_BYTES: i32 = 1 << 20;
 
 impl Auditor {
-    /// An auditor of so many partitions and groups.
+    /// Creates an auditor for the given numbers of partitions and groups.
     #[must_use]
     pub fn new(client: ClientId, parts: Part, groups: u16) -> Self {
         Self {
@@ -102,27 +104,27 @@ impl Auditor {
         }
     }
 
-    /// The same, where the last group has members that consume.
+    /// Sets whether the last group has consuming members.
     #[must_use]
     pub const fn with_pipeline(mut self, pipeline: bool) -> Self {
         self.pipeline = pipeline;
         self
     }
 
-    /// The same, leaving the topic of the groups' offsets to those who need it first.
+    /// Sets whether the offsets topic is left to be created by the first client that needs it.
     #[must_use]
     pub const fn with_late_groups(mut self, late: bool) -> Self {
         self.finds_late = late;
         self
     }
 
-    /// Begins the reading at the end.
+    /// Starts the final read.
     pub fn audit(&mut self, env: &mut Env) {
         self.stage = Stage::Earliest { part: 0, committed: true };
         env.wake(self.client, env.now_us);
     }
 
-    /// Where each partition ended when it was read last.
+    /// Returns the end offset of each partition as of the last read.
     #[must_use]
     pub fn ends(&self) -> &[i64] {
         &self.ends
@@ -136,7 +138,8 @@ impl Auditor {
         format!("{:?}: {}", self.stage, self.seen)
     }
 
-    /// What it was asking is asked again; what it had created may be gone.
+    /// Resends the current request after a power loss. Setup starts over, because the topic may
+    /// have been lost.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         self.session.abandon(env);
         if let Stage::Find { .. } | Stage::Anchor { .. } = self.stage {
@@ -262,7 +265,7 @@ impl Auditor {
     fn read(&mut self, env: &mut Env, response: &Response, key: (Part, i64, bool), asked_us: u64) {
         let (part, from, committed) = key;
         let Ok(Some(mut fetched)) = read_fetch(response, key, asked_us) else {
-            self.seen = "a fetch that cannot be read".to_owned();
+            self.seen = "malformed Fetch response".to_owned();
             self.next_us = env.now_us + 500_000;
             return env.wake(self.client, self.next_us);
         };
@@ -274,7 +277,7 @@ impl Auditor {
             return env.wake(self.client, self.next_us);
         }
         let end = fetched.batches.last().map_or(from, |batch| batch.last + 1);
-        self.seen = format!("partition {part} read to {end} of {watermark}");
+        self.seen = format!("partition {part} read up to offset {end} of {watermark}");
         fetched.is_final = true;
         let epochs = &mut self.epochs[usize::from(part)];
         epochs.extend(fetched.batches.iter().map(|batch| batch.leader_epoch));
@@ -298,7 +301,7 @@ impl Auditor {
         };
     }
 
-    /// The leader epochs of the next partition that has any.
+    /// Returns the stage that queries the next partition with leader epochs, starting at `part`.
     fn epochs_from(&self, part: Part) -> Stage {
         let mut parts = (part..).zip(self.epochs.iter().skip(usize::from(part)));
         let next = parts.find(|(_, epochs)| !epochs.is_empty());

@@ -1,8 +1,8 @@
-//! What a client does about an error code: as the Java producer does (`docs/protocol.md` §12).
+//! Maps error codes to client reactions, following the Java producer (`docs/protocol.md` §12).
 
 use crate::world::Env;
 
-/// Kafka's number of "no error".
+/// The error code for success.
 pub(crate) const NONE: i16 = 0;
 /// OFFSET_OUT_OF_RANGE.
 pub(super) const OFFSET_OUT_OF_RANGE: i16 = 1;
@@ -12,7 +12,7 @@ pub(super) const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 pub(super) const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 /// DUPLICATE_SEQUENCE_NUMBER.
 pub(super) const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
-/// NOT_CONTROLLER: another broker changes the metadata.
+/// NOT_CONTROLLER: another broker handles metadata changes.
 pub(super) const NOT_CONTROLLER: i16 = 41;
 /// TOPIC_ALREADY_EXISTS.
 pub(super) const TOPIC_ALREADY_EXISTS: i16 = 36;
@@ -26,16 +26,17 @@ pub(super) const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 /// STALE_MEMBER_EPOCH.
 pub(super) const STALE_MEMBER_EPOCH: i16 = 113;
 
-/// Whether a code that is retried leaves open what became of the request: REQUEST_TIMED_OUT,
-/// NETWORK_EXCEPTION, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR, the two of NOT_ENOUGH_REPLICAS,
-/// KAFKA_STORAGE_ERROR. What was written before a sync failed may turn up after a restart.
-/// In a cluster NOT_LEADER_OR_FOLLOWER too: the store may have taken what its old leader was not
-/// told any more.
+/// Returns whether a retriable error leaves the outcome of the request unknown.
+///
+/// These are REQUEST_TIMED_OUT, NETWORK_EXCEPTION, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR,
+/// NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND and KAFKA_STORAGE_ERROR (data written
+/// before a failed sync may reappear after a restart). In a cluster NOT_LEADER_OR_FOLLOWER is
+/// included, because the store may have applied a write whose result the old leader never received.
 pub(super) const fn leaves_open(env: &Env, code: i16) -> bool {
     (env.is_cluster() && code == 6) || matches!(code, 7 | 13 | 15 | 16 | 19 | 20 | 56)
 }
 
-/// Which request the code answers.
+/// The type of request that returned the error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
     Produce,
@@ -46,25 +47,26 @@ pub(super) enum Asked {
     Other,
 }
 
-/// What to do next.
+/// The client's reaction to an error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reaction {
     Done,
     Retry,
-    /// The transaction is to be aborted; the producer goes on.
+    /// The transaction must be aborted, but the producer can continue.
     Abort,
-    /// The producer has to begin anew.
+    /// The producer must restart.
     Fatal,
 }
 
-/// The reaction to a code.
+/// Returns the reaction to an error code.
 pub(super) fn react(asked: Asked, code: i16) -> Reaction {
     match code {
         NONE => Reaction::Done,
-        // CORRUPT_MESSAGE, UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER,
-        // REQUEST_TIMED_OUT, NETWORK_EXCEPTION, the coordinator's three, NOT_ENOUGH_REPLICAS and
-        // its brother, CONCURRENT_TRANSACTIONS, KAFKA_STORAGE_ERROR, UNSTABLE_OFFSET_COMMIT,
-        // UNKNOWN_TOPIC_ID.
+        // CORRUPT_MESSAGE, UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE,
+        // NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT, NETWORK_EXCEPTION,
+        // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR,
+        // NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND, CONCURRENT_TRANSACTIONS,
+        // KAFKA_STORAGE_ERROR, UNSTABLE_OFFSET_COMMIT, UNKNOWN_TOPIC_ID.
         2
         | 3
         | 5
@@ -82,7 +84,7 @@ pub(super) fn react(asked: Asked, code: i16) -> Reaction {
         | 100 => Reaction::Retry,
         // TRANSACTION_ABORTABLE.
         120 => Reaction::Abort,
-        // INVALID_PRODUCER_ID_MAPPING and PRODUCER_FENCED end every producer.
+        // INVALID_PRODUCER_ID_MAPPING and PRODUCER_FENCED are fatal for every request type.
         49 | 90 => Reaction::Fatal,
         _ if asked == Asked::Produce => Reaction::Abort,
         // OPERATION_NOT_ATTEMPTED and UNKNOWN_PRODUCER_ID.

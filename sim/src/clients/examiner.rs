@@ -1,26 +1,26 @@
-//! Somebody alone with topics, groups and transactional ids of their own. What is asked is in
-//! `world/exams`: this is the letter box for the answers.
+//! The client of the conformance checks, which use their own topics, groups and transactional IDs.
+//! The checks in [`crate::world`] send the requests; this client only collects the responses.
 
 use std::collections::BTreeMap;
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
-/// An examiner.
+/// Collects the responses for the conformance checks.
 #[derive(Clone, Debug)]
 pub struct Examiner {
-    /// Which exams there are, by their numbers.
+    /// The numbers of the checks to run.
     exams: Vec<u32>,
     answers: BTreeMap<(ConnId, u32), Response>,
-    /// Connections that are gone.
-    cut: Vec<ConnId>,
+    /// The connections that have been closed.
+    closed: Vec<ConnId>,
 }
 
 impl Examiner {
-    /// One who holds these exams.
+    /// Creates a client that runs the given checks.
     #[must_use]
     pub const fn new(exams: Vec<u32>) -> Self {
-        Self { exams, answers: BTreeMap::new(), cut: Vec::new() }
+        Self { exams, answers: BTreeMap::new(), closed: Vec::new() }
     }
 
     pub(crate) fn exams(&self) -> &[u32] {
@@ -28,20 +28,20 @@ impl Examiner {
     }
 
     pub(super) fn cut(&mut self, conn: ConnId) {
-        self.cut.push(conn);
+        self.closed.push(conn);
     }
 
     pub(super) fn answer(&mut self, conn: ConnId, corr: u32, response: Response) {
         self.answers.insert((conn, corr), response);
     }
 
-    /// The answer to a request, if it has come.
+    /// Takes the response to a request, if it has arrived.
     pub(crate) fn take(&mut self, conn: ConnId, corr: u32) -> Option<Response> {
         self.answers.remove(&(conn, corr))
     }
 
-    /// Whether nothing more comes over a connection.
+    /// Returns whether a connection has been closed.
     pub(crate) fn is_cut(&self, conn: ConnId) -> bool {
-        self.cut.contains(&conn)
+        self.closed.contains(&conn)
     }
 }

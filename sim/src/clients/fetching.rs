@@ -1,4 +1,4 @@
-//! Fetch requests, and what is read from their answers.
+//! Builds Fetch requests and parses their responses.
 
 use bytes::{Bytes, BytesMut};
 use kacrab_protocol::generated as k;
@@ -7,16 +7,17 @@ use verdict_core::wire::{Request, Response};
 use super::requests::topic_name;
 use crate::history::{Fetch, Part, parse_batches};
 
-/// Where a fetch stands to a session (KIP-227): (0, -1) wants none, (0, 0) a new one.
+/// A fetch session ID and epoch (KIP-227). (0, -1) means no session, and (0, 0) requests a new one.
 pub(super) type InSession = (i32, i32);
 
-/// What one partition is to be fetched from, in either isolation.
+/// Builds a Fetch request for one partition, without a session.
 pub(crate) fn fetch(part: Part, from: i64, committed: bool, wait_ms: i32, max: i32) -> Request {
     fetch_in((0, -1), &[(part, from, -1)], &[], committed, wait_ms, max)
 }
 
-/// The same of some partitions, without those that the session is to forget. Beside each offset
-/// stands the leader epoch of the record before it, -1 where that is not told.
+/// Builds a Fetch request in a session. Each entry of `wanted` is a partition, a fetch offset and
+/// the last fetched leader epoch (-1 if unknown). `forgotten` lists the partitions to remove from
+/// the session.
 pub(super) fn fetch_in(
     (session_id, session_epoch): InSession,
     wanted: &[(Part, i64, i32)],
@@ -59,12 +60,12 @@ pub(super) fn fetch_in(
     })
 }
 
-/// A partition of an answer: its number, its error code, and what was fetched; `None` for bytes
-/// that are no batches.
+/// One partition of a response: its index, its error code and its data. The data is `None` if the
+/// batches are malformed.
 pub(super) type Fetched = (Part, i16, Option<Fetch>);
 
-/// All partitions of a Fetch answer, as the history holds them. `from` knows where each was fetched
-/// from.
+/// Converts all partitions of a Fetch response to their form in the history. `from` returns the
+/// fetch offset of a partition.
 pub(super) fn read_fetches(
     response: &Response,
     from: impl Fn(Part) -> i64,
@@ -104,7 +105,8 @@ pub(super) fn read_fetches(
     all
 }
 
-/// A Fetch answer for one partition, as the history holds it. `Err` says the bytes are no batches.
+/// Converts a single-partition Fetch response to its form in the history. Returns `Err` if the
+/// batches are malformed.
 pub(crate) fn read_fetch(
     response: &Response,
     (_, from, committed): (Part, i64, bool),

@@ -1,13 +1,13 @@
-//! Followers: fetch all partitions at once in an incremental fetch session (KIP-227), as the
-//! consumers of every current client do.
+//! A consumer that fetches all partitions in an incremental fetch session (KIP-227), as all current
+//! clients do.
 //!
-//! A request names only what changed since the one before it, and an answer only what is new. What
-//! one side believes and the other does not is found out by two things: an answer lost on the way
-//! lets the same request be sent again at an epoch that the node has left, and at the end of the
-//! world every follower has to have seen everything there is, in its session.
+//! A request lists only the partitions that changed since the previous request, and a response only
+//! those with new data. Two things expose a mismatch between the client's and the broker's session
+//! state. A lost response makes the client resend a request with an outdated session epoch. At the
+//! end of the run, every consumer must have read all records through its session.
 //!
-//! A follower says of which leader epoch its last record is. Where the node finds that their logs
-//! part, the follower goes back to there, and the judge looks whether that was so.
+//! The consumer sends the leader epoch of its last record. If the broker reports a diverging epoch,
+//! the consumer rewinds to that offset, and an oracle checks whether the log really diverged.
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
@@ -28,26 +28,27 @@ use crate::world::Env;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Fetch,
-    /// Records were deleted under the follower: where does the log begin now?
+    /// Looks up the log start offset after records were deleted past the consumer's position.
     Earliest(Part),
 }
 
-/// One partition, as the follower and, as far as it knows, its session have it.
+/// The consumer's state for one partition, including its view of the broker's session.
 #[derive(Clone, Copy, Debug, Default)]
 struct Place {
     /// The next offset to be read.
     next: i64,
-    /// The leader epoch of what was read last.
+    /// The leader epoch of the last batch read.
     epoch: Option<i32>,
-    /// What the node's session has of these two; `None` when the partition is not in it.
+    /// The offset and epoch last sent in the session, or `None` if the partition is not in the
+    /// session.
     told: Option<(i64, i32)>,
-    /// It begins behind `next`.
+    /// Whether `next` is out of range.
     lost: bool,
-    /// Not fetched for now.
+    /// Whether the partition is paused.
     rests: bool,
 }
 
-/// A follower.
+/// A consumer that uses an incremental fetch session.
 #[derive(Clone, Debug)]
 pub struct Follower {
     client: ClientId,
@@ -58,16 +59,16 @@ pub struct Follower {
     epoch: i32,
     next_us: u64,
     pace_ms: u64,
-    /// Fetches in a row that brought nothing.
+    /// The number of consecutive empty fetches.
     in_vain: u32,
-    /// The auditor reads: nothing is asked for, and nothing more said of what was.
+    /// Set while the auditor reads. The consumer then sends no requests and records no events.
     held: bool,
-    /// Where the auditor found each partition to end.
+    /// The end offset of each partition, as read by the auditor.
     ends: Option<Vec<i64>>,
 }
 
 impl Follower {
-    /// A follower of so many partitions.
+    /// Creates a consumer of `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, committed: bool, parts: Part, pace_ms: u64) -> Self {
         Self {
@@ -85,12 +86,12 @@ impl Follower {
         }
     }
 
-    /// Others read now.
+    /// Suspends the consumer while the auditor reads.
     pub fn hold(&mut self) {
         self.held = true;
     }
 
-    /// It has to reach the ends that others found.
+    /// Resumes the consumer, which must now reach the given end offsets.
     pub fn catch_up(&mut self, env: &mut Env, ends: &[i64]) {
         self.held = false;
         self.ends = Some(ends.to_vec());
@@ -115,12 +116,14 @@ impl Follower {
     pub(super) fn waits_for(&self) -> String {
         let behind: Vec<String> = self
             .behind()
-            .map(|(part, end)| format!("partition {part} from {} to {end}", self.places[part].next))
+            .map(|(part, end)| {
+                format!("partition {part} at offset {} of {end}", self.places[part].next)
+            })
             .collect();
         format!("session {} at epoch {}: {}", self.id, self.epoch, behind.join(", "))
     }
 
-    /// It dies, and begins where the logs do, in a new session.
+    /// Simulates a crash. The consumer restarts from the beginning of each log in a new session.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         self.session.abandon(env);
         self.places.fill(Place::default());
@@ -129,7 +132,7 @@ impl Follower {
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
-        // A fetch given up on is simply asked again.
+        // A fetch that timed out is simply sent again.
         let _ = self.session.wake(env);
         if self.held || self.is_done() || !self.session.is_idle() || env.now_us < self.next_us {
             return;
@@ -141,7 +144,7 @@ impl Follower {
         self.fetch(env);
     }
 
-    /// Asks for what changed; everything, when the session is to be made.
+    /// Sends an incremental fetch, or a full fetch if a session has to be created.
     fn fetch(&mut self, env: &mut Env) {
         self.rest_or_return(env);
         let is_full = self.epoch == 0;
@@ -166,7 +169,8 @@ impl Follower {
         self.session.call(env, Kind::Fetch, 12, request);
     }
 
-    /// Now and then one of several partitions is paused, as an application may, until later.
+    /// Resumes all partitions, then occasionally pauses one for the next fetch, as an application
+    /// may.
     fn rest_or_return(&mut self, env: &mut Env) {
         for place in &mut self.places {
             place.rests = false;
@@ -185,14 +189,14 @@ impl Follower {
     }
 
     pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        let Some((place, call)) = self.session.take(conn, corr) else { return };
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
         if let Kind::Earliest(part) = call.kind {
             if code_of(&response) != NONE {
-                return self.session.retry(env, place, call);
+                return self.session.retry(env, index, call);
             }
             let place = &mut self.places[usize::from(part)];
             place.next = listed_offset(&response).unwrap_or(0).max(place.next);
-            // What was read last is gone, and so may be what the log knew of its epoch.
+            // The last record read was deleted, and the log may no longer know its epoch.
             place.epoch = None;
             place.lost = false;
             return self.wake(env);
@@ -202,7 +206,7 @@ impl Follower {
             NONE => self.go_on(answer.data.session_id),
             FETCH_SESSION_ID_NOT_FOUND => (self.id, self.epoch) = (0, 0),
             INVALID_FETCH_SESSION_EPOCH => self.epoch = 0,
-            _ => return self.session.retry(env, place, call),
+            _ => return self.session.retry(env, index, call),
         }
         self.in_vain += 1;
         self.go_back(env, &response);
@@ -212,13 +216,15 @@ impl Follower {
         env.wake(self.client, self.next_us);
     }
 
-    /// The node answered in this session; 0 says it keeps none.
+    /// Advances the session after a successful response. An `id` of 0 means that the broker did not
+    /// create a session.
     fn go_on(&mut self, id: i32) {
         self.epoch = if id == 0 { 0 } else { self.epoch + 1 };
         self.id = id;
     }
 
-    /// Where the logs part, the follower reads again; the judge knows whether they do.
+    /// Rewinds each partition for which the response reports a diverging epoch, and records that
+    /// for the oracles.
     fn go_back(&mut self, env: &mut Env, response: &Response) {
         let Response::Fetch(answer) = response else { return };
         for data in answer.data.responses.iter().flat_map(|topic| &topic.partitions) {
@@ -247,14 +253,15 @@ impl Follower {
                         place.epoch = Some(last.leader_epoch);
                         self.in_vain = 0;
                     }
-                    // A marker may be written yet, of a transaction that timed out empty.
+                    // The log may still grow by the marker of an empty transaction that timed out.
                     let end = self.ends.as_ref().map(|ends| ends[usize::from(part)]);
                     if !self.held && end.is_none_or(|end| fetched.high_watermark <= end) {
                         env.note(self.client, Event::Fetched(Box::new(fetched)));
                     }
                 }
                 (NONE, None) => {
-                    let reason = format!("a fetch of partition {part} is no batches");
+                    let reason =
+                        format!("Fetch response for partition {part} contains malformed batches");
                     env.note(self.client, Event::Stuck { reason });
                 }
                 (code, _) => place.lost |= code == OFFSET_OUT_OF_RANGE,

@@ -1,4 +1,4 @@
-//! Gives a [`Guest`] the right to read or to write, and takes it back.
+//! Grants and revokes the read and write permissions of a [`Guest`].
 
 use kacrab_protocol::generated as k;
 use verdict_core::access::{Operation, PatternType, Permission, ResourceType};
@@ -12,12 +12,12 @@ use crate::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Outcome};
 use crate::world::Env;
 
-/// One step of a change.
+/// One step of an ACL change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Change {
     write: bool,
     granted: bool,
-    /// Another step follows.
+    /// The next step, if any.
     then: Option<Then>,
 }
 
@@ -26,7 +26,7 @@ enum Then {
     Allow,
 }
 
-/// Who keeps the rights.
+/// The client that changes the ACLs.
 #[derive(Clone, Debug)]
 pub struct Guard {
     client: ClientId,
@@ -36,7 +36,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// One without anything to guard yet.
+    /// Creates an ACL admin client.
     #[must_use]
     pub fn new(client: ClientId) -> Self {
         Self { client, session: Session::new(client, 1), next_us: 0, done: false }
@@ -65,7 +65,7 @@ impl Guard {
         env.note(self.client, Event::RightAsked { write, granted });
         let change = Change { write, granted, then: None };
         if granted {
-            // What forbids it goes first.
+            // Delete any DENY ACLs first.
             let change = Change { then: Some(Then::Allow), ..change };
             return self.session.call(env, change, 3, remove(write, Some(Permission::Deny)));
         }
@@ -75,7 +75,7 @@ impl Guard {
         self.session.call(env, change, 3, request);
     }
 
-    /// An entry by one of the ways to name the topic.
+    /// Builds a CreateAcls request with a literal, prefixed or wildcard pattern for the topic.
     fn add(&self, env: &mut Env, write: bool, permission: Permission) -> Request {
         let (pattern, name) = [
             (PatternType::Literal, GUARDED),
@@ -122,7 +122,7 @@ impl Guard {
     }
 }
 
-/// Whether a change is made, every part of it.
+/// Returns whether every part of a CreateAcls or DeleteAcls request succeeded.
 fn is_done(response: &Response) -> bool {
     match response {
         Response::CreateAcls(data) => data.results.iter().all(|result| result.error_code == 0),
@@ -137,7 +137,8 @@ const fn operation(write: bool) -> Operation {
     if write { Operation::Write } else { Operation::Read }
 }
 
-/// Removes the entries on one of the two rights, or those that say yes or no.
+/// Builds a DeleteAcls request for the read or write ACLs, optionally only those of one permission
+/// type.
 fn remove(write: bool, permission: Option<Permission>) -> Request {
     const ANY: i8 = 1;
     let filter = k::delete_acls_request::DeleteAclsFilter {

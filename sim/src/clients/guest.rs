@@ -1,6 +1,7 @@
-//! Somebody with rights that come and go: reads the clients' topic and writes to it, as far as it may.
+//! A client whose ACLs change during the run. It reads and writes the main topic whenever it is
+//! authorized.
 //!
-//! Each request is tried once, so that what was refused was refused for good.
+//! Requests are not retried, so a rejection is final.
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
@@ -25,26 +26,26 @@ enum Kind {
     Write {
         app: u64,
     },
-    /// A producer id, which whoever may write somewhere gets.
+    /// InitProducerId, which is allowed with write permission on any topic.
     Init,
 }
 
-/// A guest.
+/// A client that is subject to ACLs.
 #[derive(Clone, Debug)]
 pub struct Guest {
     client: ClientId,
     session: Session<Kind>,
-    /// Where it reads on, by partition.
+    /// The next fetch offset of each partition.
     positions: Vec<i64>,
     next_us: u64,
     done: bool,
 }
 
 impl Guest {
-    /// Who it logs in as.
+    /// The user name that the client authenticates as.
     pub(crate) const NAME: &str = "guest";
 
-    /// A guest of a topic with so many partitions.
+    /// Creates a client for a topic with `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, parts: Part) -> Self {
         let (session, positions) = (Session::new(client, 1), vec![0; usize::from(parts)]);
@@ -113,7 +114,7 @@ impl Guest {
                     env.note(self.client, Event::Fetched(Box::new(fetched)));
                 }
             }
-            // It was all deleted meanwhile.
+            // The records were deleted in the meantime.
             (Kind::Read { part, .. }, OFFSET_OUT_OF_RANGE) => {
                 self.positions[usize::from(part)] += 1;
             }
@@ -133,5 +134,5 @@ impl Guest {
     }
 }
 
-/// The topic that its rights are about.
+/// The topic that the ACLs apply to.
 pub(super) const GUARDED: &str = TOPIC;

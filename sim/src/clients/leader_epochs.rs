@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch: where the records of each leader epoch end. A consumer asks so whether
-//! records that it has seen are gone.
+//! OffsetForLeaderEpoch, which returns the end offset of a leader epoch. Consumers use it to detect
+//! log truncation.
 
 use kacrab_protocol::generated::offset_for_leader_epoch_request as asked;
 use verdict_core::wire::{Request, Response};
@@ -7,7 +7,7 @@ use verdict_core::wire::{Request, Response};
 use super::requests::topic_name;
 use crate::history::{Event, Part};
 
-/// Asks where each of these leader epochs ended.
+/// Builds a request for the end offsets of the given leader epochs.
 pub(super) fn epoch_ends(part: Part, epochs: &[i32]) -> Request {
     let partition = |&leader_epoch: &i32| asked::OffsetForLeaderPartition {
         partition: i32::from(part),
@@ -27,7 +27,8 @@ pub(super) fn epoch_ends(part: Part, epochs: &[i32]) -> Request {
     })
 }
 
-/// The answers, in the order of the questions, with what was asked after them.
+/// Converts a response to history events, in request order. `log_start` is the log start offset
+/// that was looked up after the response.
 pub(super) fn told<'a>(
     response: &'a Response,
     part: Part,

@@ -1,5 +1,5 @@
-//! The simulated clients: state machines that speak typed requests over their own connections,
-//! retry as real clients do, and write down what they saw.
+//! The simulated clients. Each is a state machine that sends typed requests over its own
+//! connections, retries like a real client, and records its observations in the history.
 
 mod admin;
 mod auditor;
@@ -45,47 +45,47 @@ pub use self::two_phase::TwoPhase;
 use crate::world::Env;
 pub(crate) use verdict_core::wire::code_of;
 
-/// The one topic of a world's clients.
+/// The main topic, which the oracles check.
 pub const TOPIC: &str = "t";
-/// A topic that comes and goes, and that no oracle knows.
+/// A topic that is repeatedly created and deleted. The oracles ignore it.
 pub const SIDE_TOPIC: &str = "u";
 
-/// A client.
+/// A simulated client.
 #[derive(Clone, Debug)]
 pub enum Client {
-    /// Idempotent or transactional.
+    /// An idempotent or transactional producer.
     Producer(Box<Producer>),
-    /// Of either isolation.
+    /// A consumer with either isolation level and no fetch session.
     Reader(Reader),
-    /// Of either isolation, in a fetch session.
+    /// A consumer with either isolation level that uses a fetch session.
     Follower(Box<Follower>),
     /// Commits and fetches group offsets.
     Offsets(OffsetKeeper),
-    /// Of a group: consumes, transforms, produces.
+    /// A group member that consumes, transforms and produces.
     Member(Box<Member>),
-    /// Commits together with a database.
+    /// A producer that runs two-phase commit with an external database.
     TwoPhase(Box<TwoPhase>),
-    /// Does what is beside the oracles' records.
+    /// Sends admin and invalid requests alongside the checked workload.
     Admin(Admin),
-    /// Has rights that come and go.
+    /// A client whose ACLs change during the run.
     Guest(Guest),
-    /// Gives and takes them.
+    /// Grants and revokes that client's ACLs.
     Guard(Guard),
-    /// Creates the topic first, reads everything last.
+    /// Creates the topic at the start and reads everything at the end.
     Auditor(Auditor),
-    /// Asks what has one right answer, once all is over.
+    /// Runs the conformance checks after the workload has finished.
     Examiner(Examiner),
-    /// Nobody: shrinking took the client away and left its number.
+    /// A placeholder for a client that shrinking removed. It keeps the client IDs stable.
     Gone,
 }
 
 impl Client {
-    /// The world begins.
+    /// Starts the client.
     pub fn start(&mut self, env: &mut Env) {
         self.wake(env);
     }
 
-    /// A point of time that was asked for has come.
+    /// Handles a scheduled wake-up.
     pub fn wake(&mut self, env: &mut Env) {
         match self {
             Self::Producer(client) => client.wake(env),
@@ -102,7 +102,7 @@ impl Client {
         }
     }
 
-    /// An answer came.
+    /// Handles a response.
     pub fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         match self {
             Self::Producer(client) => client.answer(env, conn, corr, response),
@@ -120,7 +120,7 @@ impl Client {
         }
     }
 
-    /// A connection is gone.
+    /// Handles a closed connection.
     pub fn cut(&mut self, env: &mut Env, conn: ConnId) {
         match self {
             Self::Producer(client) => client.cut(env, conn),
@@ -138,7 +138,7 @@ impl Client {
         }
     }
 
-    /// Whether it has nothing more to do.
+    /// Returns whether the client has finished its work.
     #[must_use]
     pub fn is_done(&self) -> bool {
         match self {
@@ -156,8 +156,8 @@ impl Client {
         }
     }
 
-    /// It dies together with the broker, which may not remember what this client knows: nothing of it
-    /// is left.
+    /// Crashes the client together with the broker. The client discards its state, because the
+    /// broker may have lost data that the client saw.
     pub fn lose_power(&mut self, env: &mut Env) {
         match self {
             Self::Producer(client) => client.lose_power(env),
@@ -167,14 +167,14 @@ impl Client {
             Self::Admin(client) => client.lose_power(env),
             Self::Auditor(client) => client.lose_power(env),
             Self::Member(client) => client.die(env),
-            // A database outside keeps what the broker may forget, and rights are not judged when they
-            // may be forgotten: there is none of both in such worlds.
+            // Worlds with power loss do not have these clients. An external database would keep
+            // what the broker may lose, and ACLs cannot be checked if they may be lost.
             Self::TwoPhase(_) | Self::Guest(_) | Self::Guard(_) => {}
             Self::Examiner(_) | Self::Gone => {}
         }
     }
 
-    /// The transactional id it uses, and the id's number in the history.
+    /// Returns the client's transactional ID and the ID's number in the history.
     #[must_use]
     pub fn transactional_id(&self) -> Option<(String, u32)> {
         match self {
@@ -184,7 +184,8 @@ impl Client {
         }
     }
 
-    /// Faults are over: finish what was begun.
+    /// Notifies the client that fault injection has ended, so that it finishes its work in
+    /// progress.
     pub fn heal(&mut self, env: &mut Env) {
         match self {
             Self::Producer(client) => client.heal(env),
@@ -199,14 +200,14 @@ impl Client {
         }
     }
 
-    /// Why it is not done, in words.
+    /// Describes what the client is waiting for, for the report of a stuck run.
     #[must_use]
     pub fn waits_for(&self) -> String {
         match self {
             Self::Producer(client) => client.waits_for(),
             Self::Follower(client) => client.waits_for(),
             Self::Reader(_) => "its last fetch".to_owned(),
-            Self::Offsets(_) => "its last offset".to_owned(),
+            Self::Offsets(_) => "its last offset request".to_owned(),
             Self::Guest(_) | Self::Guard(_) => "its last request".to_owned(),
             Self::Admin(client) => client.waits_for(),
             Self::Auditor(client) => client.waits_for(),

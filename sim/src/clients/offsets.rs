@@ -1,4 +1,4 @@
-//! A client that commits a group's offsets outside transactions, and reads them.
+//! A client that commits a group's offsets outside transactions, and fetches them.
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
@@ -18,23 +18,23 @@ enum Kind {
     Fetch { part: Part },
 }
 
-/// A keeper of offsets.
+/// A client that commits and fetches one group's offsets.
 #[derive(Clone, Debug)]
 pub struct OffsetKeeper {
     client: ClientId,
     group: u16,
-    /// Whether it commits too, or only reads.
+    /// Whether it commits offsets or only fetches them.
     commits: bool,
     parts: Part,
     session: Session<Kind>,
-    /// Whether it has found the group's coordinator; `None` until it has thought about that.
+    /// Whether it has found the group's coordinator. `None` until the lookup has been scheduled.
     found: Option<bool>,
     next_us: u64,
     done: bool,
 }
 
 impl OffsetKeeper {
-    /// A keeper of one group's offsets.
+    /// Creates a client for the offsets of `group`.
     #[must_use]
     pub fn new(client: ClientId, group: u16, commits: bool, parts: Part) -> Self {
         let session = Session::new(client, 1);
@@ -49,7 +49,8 @@ impl OffsetKeeper {
         self.done = true;
     }
 
-    /// It dies, and the broker may have forgotten that the group was looked for.
+    /// Simulates a crash. The coordinator is looked up again, because the broker may have lost the
+    /// offsets topic.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
             self.ended(env, &call, Outcome::Maybe);
@@ -85,7 +86,8 @@ impl OffsetKeeper {
         }
     }
 
-    /// Looks for the coordinator, not always at once: the first to do so creates the topic.
+    /// Looks up the coordinator, after a random delay the first time. The first lookup by any
+    /// client creates the offsets topic.
     fn find(&mut self, env: &mut Env) {
         if self.found.is_none() {
             self.found = Some(false);

@@ -1,119 +1,123 @@
-//! What a producer is told to do: drawn from a seed, or written in a scenario.
+//! Producer operations, either generated from a seed or parsed from a scenario.
 
 use crate::choices::{Choices, Label};
 use crate::history::Part;
 
-/// One step of a producer.
+/// One operation of a producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Asks for an identity anew, as a fresh process does: fences every other owner.
+    /// Sends InitProducerId as a new process would, which fences other producers with the same
+    /// transactional ID.
     Init,
     /// Begins a transaction.
     Begin,
-    /// Sends a batch of records to a partition; does not wait for its answer.
+    /// Sends a batch of records to a partition without waiting for the response.
     Send {
         /// The partition.
         part: Part,
-        /// How many records.
+        /// The number of records.
         count: u32,
     },
-    /// Waits for every answer.
+    /// Waits for all outstanding responses.
     Flush,
-    /// Puts a group's offset of a partition into the transaction.
+    /// Commits a group's offset for a partition in the transaction.
     Offsets {
         /// The group's number.
         group: u16,
         /// The partition.
         part: Part,
     },
-    /// Commits.
+    /// Commits the transaction.
     Commit,
-    /// Aborts.
+    /// Aborts the transaction.
     Abort,
-    /// Does nothing for a while.
+    /// Sleeps for a duration.
     Sleep {
-        /// How long, in milliseconds.
+        /// The duration, in milliseconds.
         ms: u64,
     },
-    /// Does nothing until a point of the world's time.
+    /// Sleeps until a point in simulated time.
     Until {
-        /// The point, in milliseconds.
+        /// The simulated time, in milliseconds.
         ms: u64,
     },
-    /// Dies: the connection is gone, and with it everything the process knew.
+    /// Crashes the producer, which loses its connections and all its state.
     Die,
-    /// Asks for the state of the own transactional id.
+    /// Sends DescribeTransactions for the producer's transactional ID.
     Describe,
-    /// Commits once more the transaction that was aborted last; only as of old.
+    /// Tries to commit the transaction that was just aborted. Only for
+    /// [`ProducerKind::Classic`](super::ProducerKind::Classic).
     Contradict,
-    /// Goes on with the identity at hand under a raised epoch, as a producer of old does after
-    /// it lost track of its sequences.
+    /// Bumps the epoch and keeps the producer ID, as a classic producer does when its sequence
+    /// numbers are uncertain.
     Bump,
-    /// Sends a batch outside of transactions while one is open, which has to be refused.
+    /// Sends a non-transactional batch while a transaction is open. The broker must reject it.
     Plain {
-        /// A partition that has taken a batch of the open transaction.
+        /// A partition that has accepted a batch of the open transaction.
         part: Part,
     },
-    /// Sends a batch to the topic that comes and goes; nobody minds what becomes of it.
+    /// Sends a batch to the side topic. The outcome is not checked.
     Side {
         /// The partition.
         part: Part,
     },
-    /// Adds a partition to the transaction together with one that does not exist: neither is.
+    /// Adds a partition to the transaction together with a nonexistent one, so that neither is
+    /// added.
     AddBad {
         /// The partition that exists.
         part: Part,
     },
-    /// Sends a batch over another connection and gives up on it at once: it races with the end of
-    /// the transaction. Only as of old.
+    /// Sends a batch over another connection and abandons it immediately, so that it races with the
+    /// end of the transaction. Only for classic producers.
     Straggler {
         /// The partition.
         part: Part,
-        /// How late it leaves, in microseconds.
+        /// The delay before it is sent, in microseconds.
         us: u64,
     },
-    /// A marker of the last transaction is still under way: its coordinator sent it twice.
+    /// Sends a delayed duplicate of the last transaction's marker, as if the coordinator had sent
+    /// it twice.
     LateMarker {
         /// The partition.
         part: Part,
-        /// How late it comes, in milliseconds.
+        /// The delay, in milliseconds.
         ms: u64,
         /// Added to the epoch that the transaction's markers carry.
         epoch_delta: i16,
-        /// Subtracted from the coordinator epoch last heard of.
+        /// Subtracted from the last known coordinator epoch.
         older: i32,
     },
-    /// Sends a marker of its own producer id, as a confused coordinator would.
+    /// Sends a marker for the producer's own ID, as a faulty coordinator would.
     Marker {
         /// The partition.
         part: Part,
-        /// Commit, or else abort.
+        /// Whether it is a commit marker or an abort marker.
         commit: bool,
         /// Added to the producer's current epoch.
         epoch_delta: i16,
-        /// 2 asks for the strict epoch rule.
+        /// The transaction version. 2 requests the strict epoch check.
         version: i8,
     },
 }
 
-/// Why a scenario's operation is not one.
+/// The error for an invalid operation in a scenario. It holds the operation's text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpError(pub String);
 
 impl core::fmt::Display for OpError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "\"{}\" is no operation of a client", self.0)
+        write!(f, "invalid client operation \"{}\"", self.0)
     }
 }
 
 impl core::error::Error for OpError {}
 
-/// Reads an operation as scenarios write it, such as `send p0 3`, `offsets g0 p1`, `commit`,
-/// `sleep 500`, `until 2000`, `marker p0 commit +1 v2`.
+/// Parses an operation in scenario syntax, such as `send p0 3`, `offsets g0 p1`, `commit`, `sleep
+/// 500`, `until 2000` or `marker p0 commit +1 v2`.
 ///
 /// # Errors
 ///
-/// When the text is no operation.
+/// Fails if the text is not a valid operation.
 pub fn parse_op(text: &str) -> Result<Op, OpError> {
     let error = || OpError(text.to_owned());
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -166,7 +170,8 @@ pub fn parse_op(text: &str) -> Result<Op, OpError> {
     })
 }
 
-/// Draws the steps of an idempotent producer, with a partition of its own or without.
+/// Generates the operations of an idempotent producer. `own` is its exclusive partition, if it has
+/// one.
 pub(crate) fn draw_sends(
     choices: &mut impl Choices,
     parts: Part,
@@ -176,7 +181,8 @@ pub(crate) fn draw_sends(
 ) -> Vec<Op> {
     let mut ops = Vec::new();
     if high {
-        // The second identity begins near the end of its sequences where the first one wrote.
+        // The second producer ID starts near the maximum sequence number in partitions that the
+        // first one wrote to.
         ops.extend((0..parts).map(|part| Op::Send { part, count: 1 }));
         ops.extend([Op::Flush, Op::Init]);
     }
@@ -198,29 +204,30 @@ pub(crate) fn draw_sends(
     ops
 }
 
-/// What transactions are drawn from.
+/// The parameters for generating transactions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Workload {
-    /// Partitions that all write to.
+    /// The number of partitions that all producers write to.
     pub(crate) parts: Part,
-    /// Groups whose offsets are committed.
+    /// The number of groups whose offsets are committed.
     pub(crate) groups: u16,
-    /// How many transactions.
+    /// The number of transactions.
     pub(crate) count: u64,
-    /// After one transaction in how many a late marker is sent.
+    /// A late marker follows one in this many transactions.
     pub(crate) late_markers: u32,
-    /// Several brokers: between them there is time for a marker between the verification of a batch
-    /// and its append, so that transactions of old are often of one that races with their end.
+    /// Whether to add many classic transactions with a single batch that races with the abort. Set
+    /// in clusters, where a marker can arrive between the verification of a batch and its append.
     pub(crate) races: bool,
-    /// How many batches a long one has: at least so many, and fewer than so many more.
+    /// The number of batches in a long transaction, as a minimum and an exclusive limit on
+    /// additional batches.
     pub(crate) long: (u32, u32),
-    /// Transactions of version 2.
+    /// Whether the producer uses transaction version 2.
     pub(crate) v2: bool,
-    /// A partition of its own.
+    /// The producer's exclusive partition, if any.
     pub(crate) own: Option<Part>,
 }
 
-/// Draws the steps of a transactional producer.
+/// Generates the operations of a transactional producer.
 pub(crate) fn draw_transactions(choices: &mut impl Choices, of: Workload) -> Vec<Op> {
     let Workload { parts, groups, count, late_markers, races, long, v2, own } = of;
     let mut ops = Vec::new();
@@ -281,7 +288,7 @@ pub(crate) fn draw_transactions(choices: &mut impl Choices, of: Workload) -> Vec
     ops
 }
 
-/// A batch that is on its way while its transaction ends.
+/// Generates a batch that is in flight while its transaction ends.
 fn draw_straggler(choices: &mut impl Choices, parts: Part) -> [Op; 2] {
     let part = choices.below(Label::Target, u32::from(parts)) as Part;
     let us = choices.between(Label::Think, 0, 1_000);
@@ -295,7 +302,7 @@ fn draw_send(choices: &mut impl Choices, parts: Part) -> Op {
     }
 }
 
-/// One of many batches.
+/// Generates a transaction with many batches.
 fn long_transaction(choices: &mut impl Choices, parts: Part, (least, span): (u32, u32)) -> Vec<Op> {
     let batches = least + choices.below(Label::Count, span);
     let mut ops = vec![Op::Begin];
@@ -316,8 +323,9 @@ fn draw_late_marker(choices: &mut impl Choices, parts: Part) -> Op {
     }
 }
 
-/// Puts a sleep between any two of the steps, but not before a batch outside of transactions: that
-/// has to be refused only as long as the transaction is open and its producer not forgotten.
+/// Inserts a sleep at a random position, unless a non-transactional batch follows in the same
+/// transaction. That batch must be rejected only while the transaction is open and the producer has
+/// not expired.
 pub(crate) fn put_sleep(choices: &mut impl Choices, ops: &mut Vec<Op>, ms: u64) {
     let at = choices.below(Label::Target, ops.len() as u32 + 1) as usize;
     let mut rest = ops[at..].iter().take_while(|op| !matches!(op, Op::Commit | Op::Abort));
@@ -335,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_form_of_an_operation_is_read() {
+    fn valid_operations_are_parsed() {
         let cases = [
             ("init", Op::Init),
             ("send p2 3", Op::Send { part: 2, count: 3 }),
@@ -352,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_operation_is_refused() {
+    fn invalid_operations_are_rejected() {
         for text in ["", "send", "send q0", "offsets g p0", "marker p0 maybe 0 v2", "commit now"] {
             assert_eq!(parse_op(text), Err(OpError(text.to_owned())));
         }

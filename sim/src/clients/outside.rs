@@ -1,18 +1,19 @@
-//! The databases of two-phase commit: each the coordinator of one transactional id.
+//! The external databases for two-phase commit. Each coordinates the transactions of one
+//! transactional ID.
 //!
-//! What a database was told is durable, and outlives the clients that told it. One transaction of
-//! it is one call here. It belongs to the newest instance that took it over: an older one, which
-//! may not know that it is one, can decide nothing any more. Which producer id and epoch a decision
-//! is about is all that it knows of the broker (KIP-939).
+//! A database is durable and survives client crashes. Each method call is one database transaction.
+//! Only the newest client instance can record decisions; an older one is fenced, possibly without
+//! knowing it. The database identifies a Kafka transaction only by its producer ID and epoch
+//! (KIP-939).
 
 use std::collections::BTreeMap;
 
 use crate::history::Txn;
 
-/// A producer id and epoch, as a database keeps it.
+/// A producer ID and epoch, as stored in a database.
 pub(super) type Identity = (i64, i16);
 
-/// The databases, by the number of their transactional id.
+/// The external databases, keyed by the number of their transactional ID.
 #[derive(Clone, Debug, Default)]
 pub struct Outside {
     databases: BTreeMap<u32, Database>,
@@ -22,30 +23,30 @@ pub struct Outside {
 struct Database {
     instance: u32,
     decided: BTreeMap<Identity, bool>,
-    /// The observer's: which transaction an identity was.
+    /// The transaction of each producer ID and epoch. Used only for the history.
     begun: BTreeMap<Identity, Txn>,
 }
 
 impl Outside {
-    /// A new instance; those before can decide nothing any more.
+    /// Registers a new client instance, which fences all earlier ones, and returns its number.
     pub(super) fn take_over(&mut self, id: u32) -> u32 {
         let database = self.databases.entry(id).or_default();
         database.instance += 1;
         database.instance
     }
 
-    /// Writes down for the history which transaction is begun as whom.
+    /// Records, for the history, which transaction was begun with a producer ID and epoch.
     pub(super) fn begin(&mut self, id: u32, identity: Identity, txn: Txn) {
         self.databases.entry(id).or_default().begun.insert(identity, txn);
     }
 
-    /// The transaction that was begun as a producer, for the history.
+    /// Returns the transaction that was begun with a producer ID and epoch, for the history.
     pub(super) fn txn_of(&self, id: u32, identity: Identity) -> Option<Txn> {
         self.databases.get(&id)?.begun.get(&identity).copied()
     }
 
-    /// Decides, durably, unless it is decided: what holds. `None` when the instance was taken over
-    /// from.
+    /// Durably records a decision unless one exists, and returns the decision in effect. Returns
+    /// `None` if the instance has been fenced.
     pub(super) fn decide(
         &mut self,
         id: u32,
@@ -63,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_decision_stands_and_only_the_newest_instance_makes_one() {
+    fn decision_is_final_and_only_newest_instance_decides() {
         let mut outside = Outside::default();
         let first = outside.take_over(1);
         assert_eq!(outside.decide(1, first, (7, 0), true), Some(true));

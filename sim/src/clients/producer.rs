@@ -1,10 +1,10 @@
-//! Producers: idempotent, transactional as of old (transaction version 0), and transactional with
-//! an epoch of its own for every transaction (version 2).
+//! Simulated producers: idempotent, classic transactional (transaction version 0), and
+//! transactional with a new epoch for every transaction (version 2).
 //!
-//! The state machine follows the Java producer of 4.4.0: which codes it retries, which abort the
-//! transaction and which end the producer is in [`super::codes`]. A producer that
-//! ended begins anew as the next process of the same application would, a few times; two owners
-//! of one transactional id that fence each other for ever would be no workload.
+//! The state machine follows the Java producer of Kafka 4.4.0. [`super::codes`] defines which
+//! errors are retriable, abortable and fatal. After a fatal error the producer restarts, as an
+//! application would. The number of restarts is limited, because two producers with the same
+//! transactional ID would otherwise fence each other forever.
 
 mod answers;
 mod steps;
@@ -22,14 +22,14 @@ use crate::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Outcome, Part, Txn};
 use crate::world::Env;
 
-/// What kind of producer.
+/// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProducerKind {
     /// No transactions; up to five batches in flight.
     Idempotent,
     /// AddPartitionsToTxn before the data, EndTxn v4.
     Classic,
-    /// Produce v12 adds partitions, EndTxn v5 raises the epoch.
+    /// Produce v12 adds partitions implicitly, and EndTxn v5 bumps the epoch.
     V2,
 }
 
@@ -39,11 +39,11 @@ impl ProducerKind {
     }
 }
 
-/// What a call was for.
+/// The purpose of a request.
 #[derive(Clone, Debug)]
 enum Kind {
     Find,
-    /// The coordinator of a group.
+    /// FindCoordinator for a group.
     FindGroup(u16),
     Init,
     Add(Part),
@@ -62,15 +62,15 @@ enum Kind {
         commit: bool,
     },
     CoordinatorEpoch,
-    /// A batch that has to be refused.
+    /// A non-transactional batch that must be rejected.
     Plain {
         app: u64,
     },
-    /// A commit of a transaction that was aborted: it has to be refused.
+    /// A commit of an aborted transaction, which must be rejected.
     Contradict {
         txn: Txn,
     },
-    /// Whatever becomes of it.
+    /// A request whose result is ignored.
     Other,
 }
 
@@ -91,65 +91,68 @@ impl Kind {
         }
     }
 
-    /// Whether nothing else may be begun while it is out.
+    /// Returns whether the producer must wait for this request before it starts another operation.
     const fn blocks(&self) -> bool {
         !matches!(self, Self::Produce { .. })
     }
 }
 
-/// The transaction at hand.
+/// The producer's open transaction.
 #[derive(Clone, Debug)]
 struct Open {
     txn: Txn,
     parts: BTreeSet<Part>,
     groups: BTreeSet<u16>,
-    /// Something was sent that the coordinator may know of.
+    /// Whether a request was sent, so that the coordinator may know about the transaction.
     touched: bool,
     failed: bool,
 }
 
-/// A producer.
+/// A simulated producer.
 #[derive(Clone, Debug)]
 pub struct Producer {
     client: ClientId,
     kind: ProducerKind,
-    /// The transactional id and its number in the history.
+    /// The transactional ID and its number in the history.
     id: Option<(String, u32)>,
     timeout_ms: i32,
     session: Session<Kind>,
     ops: VecDeque<Op>,
     found: bool,
-    /// Groups whose coordinator it has found.
+    /// The groups whose coordinator has been found.
     groups_found: BTreeSet<u16>,
     identity: Option<(i64, i16)>,
     sequences: BTreeMap<Part, i32>,
-    /// Partitions that have taken a batch of the identity at hand.
+    /// The partitions that have accepted a batch with the current producer ID and epoch.
     taken: BTreeSet<Part>,
     open: Option<Open>,
-    /// After an abort with sequences in doubt: the epoch is to be raised.
+    /// Whether the epoch must be bumped, because an abort left the sequence numbers uncertain.
     bump: bool,
-    /// Skip to the end of the transaction at hand, which is lost.
+    /// Whether to skip the remaining operations of a transaction that a restart interrupted.
     skip: bool,
     coordinator_epoch: Option<i32>,
-    /// How the last transaction and the one before it ended, with their markers' identities.
+    /// The last two transactions, newest first: whether each committed, and the producer ID and
+    /// epoch of its markers.
     last_ends: [Option<(bool, (i64, i16))>; 2],
-    /// Sequences in the topic that comes and goes.
+    /// The sequence numbers for the side topic.
     side_sequences: BTreeMap<Part, i32>,
-    /// It speaks Produce v9, from before TRANSACTION_ABORTABLE.
+    /// Whether it uses Produce v9, which predates TRANSACTION_ABORTABLE.
     old: bool,
-    /// How long a batch is tried before it is given up on (`delivery.timeout.ms`).
+    /// The time for which a batch is retried (`delivery.timeout.ms`), in microseconds.
     delivery_us: u64,
-    /// How long a Produce may take, in ms, before the broker says that it took too long.
+    /// The `timeout_ms` field of Produce requests.
     produce_timeout_ms: i32,
-    /// It speaks a transaction version that the cluster does not have: it is refused for ever.
+    /// Whether it uses a transaction version that the cluster does not support, so that it is
+    /// always rejected.
     misfit: bool,
     /// A partition that only this client writes to.
     own: Option<Part>,
-    /// Its second identity begins with sequences near their end, where a log takes that.
+    /// Whether its second producer ID starts near the maximum sequence number, in logs that accept
+    /// that.
     high: bool,
-    /// Partitions that hold something of this client.
+    /// The partitions that contain records from this client.
     held: BTreeSet<Part>,
-    /// The transaction that ended last, and whether it was committed.
+    /// The last completed transaction, and whether it was committed.
     last_txn: Option<(Txn, bool)>,
     asleep_until_us: u64,
     slept: bool,
@@ -159,7 +162,8 @@ pub struct Producer {
     last_code: i16,
 }
 
-/// What a producer has to show once the faults are over.
+/// The state of the liveness check: after fault injection ends, a producer must complete one more
+/// write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
     NotAsked,
@@ -168,11 +172,11 @@ enum Proof {
     Given,
 }
 
-/// How many processes one producer may be in a row.
+/// The maximum number of restarts of a producer.
 const MOST_LIVES: u32 = 6;
 
 impl Producer {
-    /// A producer that will do the given steps.
+    /// Creates a producer that runs the given operations.
     #[must_use]
     pub fn new(
         client: ClientId,
@@ -216,12 +220,12 @@ impl Producer {
         }
     }
 
-    /// The steps still to be done.
+    /// Returns the remaining operations.
     pub fn ops(&self) -> impl ExactSizeIterator<Item = &Op> {
         self.ops.iter()
     }
 
-    /// Leaves out the steps at these places.
+    /// Removes the operations at the given indexes.
     pub fn leave_out(&mut self, places: &BTreeSet<u32>) {
         let mut at = 0;
         self.ops.retain(|_| {
@@ -230,57 +234,58 @@ impl Producer {
         });
     }
 
-    /// The same, with requests that arrive after their connection is gone, also those that the
-    /// protocol does not protect from it.
+    /// Lets all requests arrive after their connection has closed, including those that the
+    /// protocol does not protect against late delivery.
     #[must_use]
     pub fn with_late_arrivals(mut self) -> Self {
         self.session = self.session.with_late_arrivals();
         self
     }
 
-    /// The same, waiting so many microseconds before it tries again (`retry.backoff.ms`).
+    /// Sets the retry backoff (`retry.backoff.ms`), in microseconds.
     #[must_use]
     pub fn with_back_off(mut self, us: u64) -> Self {
         self.session = self.session.with_back_off(us);
         self
     }
 
-    /// The same, speaking an old version of Produce.
+    /// Sets whether a classic producer uses Produce v9.
     #[must_use]
     pub fn with_old_produce(mut self, old: bool) -> Self {
         self.old = old && self.kind == ProducerKind::Classic;
         self
     }
 
-    /// The same, giving up on a batch after so many microseconds.
+    /// Sets the delivery timeout, in microseconds.
     #[must_use]
     pub fn with_delivery_timeout(mut self, us: u64) -> Self {
         self.delivery_us = us;
         self
     }
 
-    /// The same, with so many ms for the broker to do a Produce.
+    /// Sets the `timeout_ms` field of Produce requests.
     #[must_use]
     pub fn with_produce_timeout(mut self, ms: i32) -> Self {
         self.produce_timeout_ms = ms;
         self
     }
 
-    /// The same, not to be asked for a proof of service.
+    /// Sets whether the cluster lacks the producer's transaction version, which exempts the
+    /// producer from the liveness check.
     #[must_use]
     pub fn with_misfit(mut self, misfit: bool) -> Self {
         self.misfit = misfit;
         self
     }
 
-    /// The same, with a partition that nobody else writes to.
+    /// Sets a partition that no other client writes to.
     #[must_use]
     pub fn with_own_partition(mut self, own: Option<Part>) -> Self {
         self.own = own;
         self
     }
 
-    /// The same, with sequences near their end from its second identity on.
+    /// Sets whether sequence numbers start near the maximum from the second producer ID on.
     #[must_use]
     pub fn with_high_sequences(mut self, high: bool) -> Self {
         self.high = high;
@@ -304,13 +309,17 @@ impl Producer {
             || format!("{:?}", self.ops.front()),
             |call| format!("{:?} since {} us", call.kind, call.asked_us),
         );
-        format!("{:?} producer waits for {what}; the last code was {}", self.kind, self.last_code)
+        format!(
+            "{:?} producer is waiting for {what}; the last error code was {}",
+            self.kind, self.last_code
+        )
     }
 
-    /// Faults are over: the transaction at hand is finished, nothing new is begun.
+    /// Called when fault injection ends. The producer finishes its current transaction and starts
+    /// no new one.
     pub(super) fn heal(&mut self, env: &mut Env) {
         self.lives = self.lives.min(MOST_LIVES - 3);
-        // Long plans end with the faults: what is to be seen was seen.
+        // Drop the rest of the plan, which adds little without faults.
         let cut = self.ops.iter().position(|op| *op == Op::Begin).unwrap_or(self.ops.len());
         let keep = if self.open.is_some() || self.skip { cut } else { 0 };
         self.ops.truncate(keep);
@@ -319,8 +328,8 @@ impl Producer {
         env.wake(self.client, env.now_us);
     }
 
-    /// One more piece of work has to succeed. One producer after the other is asked, since two
-    /// owners of one id would fence each other.
+    /// Starts the liveness check, in which one more write must succeed. Producers are checked one
+    /// at a time, because two with the same transactional ID would fence each other.
     pub fn prove_now(&mut self, env: &mut Env) {
         if self.misfit {
             return env.wake(self.client, env.now_us);
@@ -377,19 +386,20 @@ impl Producer {
         self.step(env);
     }
 
-    /// Writes down what O13 judges; not in a world that forgets producers or ids by itself.
+    /// Records a rejection for O13, unless producer state or transactional IDs expire in this
+    /// world.
     fn note_refusal(&self, env: &mut Env, kind: &Kind, code: i16) {
         let Some((pid, epoch)) = self.identity else { return };
         if !matches!(code, 45 | 46 | 49 | 59) || env.forgets_producers() || env.forgets_ids() {
             return;
         }
-        // A late repeat holds up the first batch of the next transaction, as in Apache Kafka 4.4.0.
+        // A late retry can block the first batch of the next transaction, as in Apache Kafka 4.4.0.
         if code == 45 && self.kind == ProducerKind::Classic {
             return;
         }
-        // A coordinator that is none any more, and was not told yet, knows no newer id; such a leader
-        // knows none of the batches that the next one took, and refuses a sequence above 0 where its
-        // own log was never written. Neither takes anything.
+        // A deposed coordinator that has not been notified yet does not know newer IDs. A deposed
+        // leader does not know the batches that its successor accepted, and rejects a sequence
+        // above 0 if its own log is empty. Neither accepts a write.
         if env.is_answered_by_old() {
             return;
         }
@@ -401,7 +411,8 @@ impl Producer {
         env.note(self.client, Event::Refused { code, id, pid, epoch, batch });
     }
 
-    /// The process is gone, and the next one begins after a while, if one does.
+    /// Crashes the producer. It restarts after a random delay, unless it has reached the restart
+    /// limit.
     fn die(&mut self, env: &mut Env) {
         env.note_dead(self.client);
         let away = env.choices.of(self.client).between(Label::Away, 20, 4_000);
@@ -410,7 +421,7 @@ impl Producer {
         env.wake(self.client, self.asleep_until_us);
     }
 
-    /// It dies, and the logs may have forgotten what they held of it.
+    /// Crashes the producer in a power loss, after which the logs may have lost its records.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         self.held.clear();
         self.coordinator_epoch = None;
@@ -422,7 +433,7 @@ impl Producer {
         }
     }
 
-    /// Everything that was known is forgotten; what was out may or may not have been applied.
+    /// Discards all producer state. Requests that were in flight may or may not have been applied.
     fn begin_anew(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
             let outcome = if call.unsure { Outcome::Maybe } else { Outcome::Failed };
@@ -449,7 +460,7 @@ impl Producer {
         }
     }
 
-    /// Writes down how a call ended.
+    /// Records the outcome of a call in the history.
     fn ended(&mut self, env: &mut Env, call: &Call<Kind>, outcome: Outcome) {
         match &call.kind {
             Kind::Produce { apps, .. } => {

@@ -1,4 +1,5 @@
-//! Readers: fetch the partitions in turn, each from where it was left, in one isolation.
+//! A consumer without a group or fetch session. It fetches the partitions round-robin at one
+//! isolation level.
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
@@ -17,13 +18,13 @@ use crate::world::Env;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Fetch(Part),
-    /// Records were deleted under the reader: where does the log begin now?
+    /// Looks up the log start offset after records were deleted past the reader's position.
     Earliest(Part),
-    /// Where it ends.
+    /// Looks up the latest offset.
     Latest(Part),
 }
 
-/// A reader.
+/// A consumer that fetches one partition per request.
 #[derive(Clone, Debug)]
 pub struct Reader {
     client: ClientId,
@@ -33,13 +34,13 @@ pub struct Reader {
     part: usize,
     next_us: u64,
     pace_ms: u64,
-    /// Fetches in a row that brought nothing.
+    /// The number of consecutive empty fetches.
     in_vain: u32,
     done: bool,
 }
 
 impl Reader {
-    /// A reader of so many partitions.
+    /// Creates a reader of `parts` partitions.
     #[must_use]
     pub fn new(client: ClientId, committed: bool, parts: Part, pace_ms: u64) -> Self {
         Self {
@@ -67,7 +68,7 @@ impl Reader {
         self.done = true;
     }
 
-    /// It dies, and begins where the logs do.
+    /// Simulates a crash. The reader restarts from the beginning of each log.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         self.session.abandon(env);
         self.positions.fill(0);
@@ -75,7 +76,7 @@ impl Reader {
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
-        // A fetch given up on is simply asked again.
+        // A fetch that timed out is simply sent again.
         let _ = self.session.wake(env);
         if self.done || !self.session.is_idle() || env.now_us < self.next_us {
             return;
@@ -112,7 +113,7 @@ impl Reader {
             return self.wake(env);
         }
         if let Kind::Latest(_) = call.kind {
-            // One of several may not know yet that another leads.
+            // In a cluster, a deposed leader may return a stale offset.
             if let Some(offset) = listed_offset(&response)
                 && !env.is_answered_by_old()
             {
@@ -134,7 +135,9 @@ impl Reader {
             Ok(None) => {}
             Err(()) => env.note(
                 self.client,
-                Event::Stuck { reason: format!("a fetch of partition {at} is no batches") },
+                Event::Stuck {
+                    reason: format!("Fetch response for partition {at} contains malformed batches"),
+                },
             ),
         }
         self.rest(env);

@@ -1,11 +1,12 @@
-//! The batches that simulated producers send: encoded here, screened as a connection task does.
+//! Encodes the batches that simulated producers send, and validates them as the server's connection
+//! task does.
 
 use bytes::{BufMut, Bytes};
 use verdict_core::batch::Screened;
 
 use crate::history::{is_tombstone, key_of};
 
-/// Who writes a batch, and from which sequence on.
+/// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Writer {
     pub(crate) pid: i64,
@@ -14,12 +15,12 @@ pub(crate) struct Writer {
     pub(crate) transactional: bool,
 }
 
-/// A batch with one record per application id.
+/// Encodes a batch with one record for each application-level record ID in `apps`.
 pub(crate) fn batch(writer: Writer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
     padded(writer, timestamp_ms, apps, 0)
 }
 
-/// The same, every value longer by so many bytes.
+/// Like [`batch`], but pads every value with `pad` bytes.
 pub(crate) fn padded(writer: Writer, timestamp_ms: i64, apps: &[u64], pad: usize) -> Bytes {
     let mut records = Vec::with_capacity(apps.len() * (24 + pad));
     let mut record = Vec::with_capacity(24 + pad);
@@ -75,7 +76,7 @@ fn varint(out: &mut Vec<u8>, value: i64) {
     out.put_u8(raw as u8);
 }
 
-/// What a connection task makes of the bytes.
+/// Validates an encoded batch as the server's connection task does.
 pub(crate) fn screened(bytes: Bytes, version: i16) -> Screened {
     verdict_core::batch::screen(Some(bytes), version, &verdict_core::batch::ScreenLimits::default())
 }
@@ -86,9 +87,10 @@ mod tests {
     use crate::history::{BatchKind, parse_batches};
 
     #[test]
-    fn what_is_encoded_is_read_back() {
+    fn encoded_batch_round_trips() {
         let writer = Writer { pid: 7, epoch: 2, sequence: 40, transactional: true };
-        let batches = parse_batches(batch(writer, 1_000, &[11, 13, 14])).expect("a good batch");
+        let batches =
+            parse_batches(batch(writer, 1_000, &[11, 13, 14])).expect("the batch should parse");
         assert_eq!(batches.len(), 1);
         let read = &batches[0];
         assert_eq!((read.base, read.last, read.pid, read.epoch), (0, 2, 7, 2));
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_core_screens_what_is_encoded_as_one_good_batch() {
+    fn encoded_batch_passes_validation() {
         let writer = Writer { pid: 7, epoch: 2, sequence: 40, transactional: false };
         let found = screened(batch(writer, 1_000, &[1, 2]), 12);
         assert!(matches!(found, Screened::Batch(_)), "{found:?}");

@@ -1,4 +1,4 @@
-//! The requests that simulated clients send, and what they read from the answers.
+//! Builds the requests of simulated clients and extracts values from the responses.
 
 use kacrab_protocol::generated as k;
 use verdict_core::batch::Screened;
@@ -17,12 +17,12 @@ pub(crate) fn text(value: &str) -> Text {
     Text::from(value.to_owned())
 }
 
-/// The clients' topic, without an allocation for each request that names it.
+/// Returns the name of the main topic without allocating.
 pub(super) const fn topic_name() -> Text {
     Text::from_static(TOPIC)
 }
 
-/// Creates the clients' topic; where `has_side` the other one, too, that is there else.
+/// Builds a CreateTopics request for the main topic and, if `has_side` is set, the side topic.
 pub(super) fn create_topic(partitions: i32, has_side: bool) -> Request {
     let topic = |(name, num_partitions)| k::create_topics_request::CreatableTopic {
         name,
@@ -38,7 +38,7 @@ pub(super) fn create_topic(partitions: i32, has_side: bool) -> Request {
     })
 }
 
-/// Asks for the leaders of a topic's partitions.
+/// Builds a Metadata request for one topic.
 pub(crate) fn metadata(topic: &str) -> Request {
     let name = if topic == TOPIC { topic_name() } else { text(topic) };
     let topic =
@@ -46,7 +46,7 @@ pub(crate) fn metadata(topic: &str) -> Request {
     Request::Metadata(k::MetadataRequestData { topics: Some(vec![topic]), ..Default::default() })
 }
 
-/// `kind`: 0 for a group, 1 for a transactional id.
+/// Builds a FindCoordinator request. `kind` is 0 for a group and 1 for a transactional ID.
 pub(crate) fn find_coordinator(key: &str, kind: i8) -> Request {
     Request::FindCoordinator(k::FindCoordinatorRequestData {
         key_type: kind,
@@ -159,7 +159,7 @@ pub(super) fn end_txn(id: &str, (pid, epoch): (i64, i16), commit: bool) -> Reque
     })
 }
 
-/// A marker sent from outside, as `kafka-transactions abort` and a confused coordinator do.
+/// Builds a WriteTxnMarkers request, as sent by `kafka-transactions abort` or a faulty coordinator.
 pub(super) fn write_marker(
     (pid, epoch): (i64, i16),
     commit: bool,
@@ -254,25 +254,26 @@ pub(super) fn describe_transaction(id: &str) -> Request {
     })
 }
 
-/// The base offset of a Produce answer for one partition.
+/// Returns the base offset from a single-partition Produce response.
 pub(super) fn base_offset(response: &Response) -> Option<i64> {
     let Response::Produce(data) = response else { return None };
     Some(data.responses.first()?.partition_responses.first()?.base_offset)
 }
 
-/// The offset of an OffsetFetch answer for one partition.
+/// Returns the offset from a single-partition OffsetFetch response.
 pub(super) fn fetched_offset(response: &Response) -> Option<i64> {
     let Response::OffsetFetch(data) = response else { return None };
     Some(data.groups.first()?.topics.first()?.partitions.first()?.committed_offset)
 }
 
-/// The offset of a ListOffsets answer for one partition.
+/// Returns the offset from a single-partition ListOffsets response.
 pub(crate) fn listed_offset(response: &Response) -> Option<i64> {
     let Response::ListOffsets(data) = response else { return None };
     Some(data.topics.first()?.partitions.first()?.offset)
 }
 
-/// The coordinator epoch that DescribeProducers tells of a producer; 0 when there is none yet.
+/// Returns a producer's coordinator epoch from a DescribeProducers response, or 0 if it has none
+/// yet.
 pub(super) fn coordinator_epoch(response: &Response, pid: i64) -> Option<i32> {
     let Response::DescribeProducers(data) = response else { return None };
     let partition = data.topics.first()?.partitions.first()?;

@@ -1,49 +1,55 @@
-//! What a client is, for people who look at a run.
+//! Names and descriptions of clients for the HTML timeline.
 
 use super::{Client, ProducerKind};
 
-/// What a client is called and does.
+/// The name and description of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Role {
-    /// A short name; several may have the same.
+    /// A short name, not necessarily unique.
     pub(crate) name: String,
-    /// What it is.
+    /// A one-line description.
     pub(crate) about: &'static str,
-    /// Its transactional id and the id's number in the history.
+    /// The transactional ID and its number in the history.
     pub(crate) id: Option<(String, u32)>,
 }
 
 impl Client {
-    /// What it is.
+    /// Returns the client's name and description.
     pub(crate) fn role(&self) -> Role {
         let reads = |committed| {
             if committed {
-                "reads what is committed (isolation.level=read_committed)"
+                "a consumer with isolation.level=read_committed"
             } else {
-                "reads everything (isolation.level=read_uncommitted)"
+                "a consumer with isolation.level=read_uncommitted"
             }
         };
         let (name, about) = match self {
             Self::Producer(client) => match client.kind() {
-                ProducerKind::Idempotent => ("producer", "a producer without transactions"),
+                ProducerKind::Idempotent => ("producer", "an idempotent producer"),
                 ProducerKind::Classic => {
-                    ("producer", "a transactional producer of old (version 1)")
+                    ("producer", "a classic transactional producer (before transaction version 2)")
                 }
                 ProducerKind::V2 => ("producer", "a transactional producer"),
             },
             Self::Reader(client) => ("reader", reads(client.reads_committed())),
-            Self::Follower(client) => ("follower", reads(client.reads_committed())),
-            Self::Offsets(_) => ("offsets", "commits and reads the offsets of a group"),
+            Self::Follower(client) => ("session reader", reads(client.reads_committed())),
+            Self::Offsets(_) => ("offsets", "commits and fetches a group's offsets"),
             Self::Member(_) => {
-                ("member", "a member of a group that reads, and writes in transactions")
+                ("member", "a group member that consumes, transforms and produces in transactions")
             }
-            Self::TwoPhase(_) => ("producer", "a producer that commits together with a database"),
-            Self::Admin(_) => ("admin", "an operator with everyday requests"),
-            Self::Guest(_) => ("guest", "a client whose rights come and go"),
-            Self::Guard(_) => ("guard", "gives the guest its rights and takes them"),
-            Self::Auditor(_) => ("auditor", "creates the topic first and reads everything last"),
-            Self::Examiner(_) => ("examiner", "asks what has one right answer, when all is over"),
-            Self::Gone => ("nobody", "a client that was left out"),
+            Self::TwoPhase(_) => {
+                ("producer", "a producer that runs two-phase commit with an external database")
+            }
+            Self::Admin(_) => ("admin", "an admin client"),
+            Self::Guest(_) => ("restricted", "a client whose ACLs change during the run"),
+            Self::Guard(_) => ("acl admin", "grants and revokes the ACLs of the restricted client"),
+            Self::Auditor(_) => {
+                ("auditor", "creates the topic at the start and reads everything at the end")
+            }
+            Self::Examiner(_) => {
+                ("conformance", "runs conformance checks after the workload has finished")
+            }
+            Self::Gone => ("removed", "a client that shrinking removed"),
         };
         let id = match self {
             Self::TwoPhase(client) => Some(client.transactional_id()),

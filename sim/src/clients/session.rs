@@ -1,5 +1,5 @@
-//! One client's connection and the calls it has out: pipelined, in order, retried until a
-//! deadline, on a new connection when the old one is gone.
+//! A client's connections and outstanding requests. Requests are pipelined in order and retried
+//! until a deadline, on a new connection if the old one has closed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +16,7 @@ enum State {
     Failed,
 }
 
-/// A request and its attempts.
+/// A request and its retry state.
 #[derive(Clone, Debug)]
 pub(super) struct Call<K> {
     pub(super) kind: K,
@@ -25,14 +25,14 @@ pub(super) struct Call<K> {
     state: State,
     pub(super) asked_us: u64,
     deadline_us: u64,
-    /// It failed before.
+    /// Whether an earlier attempt failed.
     again: bool,
-    /// An attempt was sent and its answer never came, or it arrives twice: it may have been
-    /// applied, or may still be.
+    /// Whether the request may have been applied, or may still be, because an attempt got no
+    /// response or was duplicated.
     pub(super) unsure: bool,
 }
 
-/// How patient a client is, in microseconds.
+/// A client's timeouts and retry backoff, in microseconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
     pub(super) request_us: u64,
@@ -46,21 +46,21 @@ impl Default for Patience {
     }
 }
 
-/// A client's calls.
+/// A client's queue of calls and its connections.
 #[derive(Clone, Debug)]
 pub(super) struct Session<K> {
     client: ClientId,
-    /// The connections it has, by broker.
+    /// The open connections, by broker.
     conns: BTreeMap<usize, ConnId>,
     calls: VecDeque<Call<K>>,
     most_in_flight: usize,
     next_corr: u32,
     backoff_until_us: u64,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     failures: u32,
     patience: Patience,
-    /// All requests of a connection that is gone may still arrive, as TCP allows; else only those
-    /// that the protocol protects.
+    /// Whether all requests may still arrive after their connection has closed, as TCP allows.
+    /// Otherwise only those that the protocol protects against late delivery may.
     late: bool,
 }
 
@@ -79,26 +79,26 @@ impl<K> Session<K> {
         }
     }
 
-    /// Requests of a connection that is gone may arrive, also those that Kafka's protocol does not
-    /// protect from it.
+    /// Lets all requests arrive after their connection has closed, including those that Kafka's
+    /// protocol does not protect against late delivery.
     pub(super) fn with_late_arrivals(mut self) -> Self {
         self.late = true;
         self
     }
 
-    /// The same, waiting so many microseconds for an answer.
+    /// Sets the request timeout, in microseconds.
     pub(super) fn with_request_timeout(mut self, us: u64) -> Self {
         self.wait_for(us);
         self
     }
 
-    /// The same, waiting so many microseconds before it tries again.
+    /// Sets the retry backoff, in microseconds.
     pub(super) fn with_back_off(mut self, us: u64) -> Self {
         self.patience.backoff_us = us;
         self
     }
 
-    /// From here on it waits so many microseconds for an answer.
+    /// Changes the request timeout, in microseconds.
     pub(super) fn wait_for(&mut self, us: u64) {
         self.patience.request_us = us;
     }
@@ -107,7 +107,7 @@ impl<K> Session<K> {
         self.calls.is_empty()
     }
 
-    /// When what is called next goes out at the earliest.
+    /// Returns the earliest time at which the next request can be sent.
     pub(super) const fn sends_from_us(&self) -> u64 {
         self.backoff_until_us
     }
@@ -116,12 +116,12 @@ impl<K> Session<K> {
         self.calls.iter()
     }
 
-    /// Sends a request, behind those that wait.
+    /// Queues a request and sends it as soon as possible.
     pub(super) fn call(&mut self, env: &mut Env, kind: K, version: i16, request: Request) {
         self.call_within(env, kind, (version, request), self.patience.delivery_us);
     }
 
-    /// The same, to be given up on after so many microseconds.
+    /// Like [`Self::call`], but with the given delivery timeout in microseconds.
     pub(super) fn call_within(
         &mut self,
         env: &mut Env,
@@ -142,7 +142,7 @@ impl<K> Session<K> {
         self.pump(env);
     }
 
-    /// Takes the call that an answer is for, with its place in the queue.
+    /// Removes the call that a response belongs to, and returns it with its index in the queue.
     pub(super) fn take(&mut self, conn: ConnId, corr: u32) -> Option<(usize, Call<K>)> {
         let place = self.calls.iter().position(|call| {
             matches!(call.state, State::InFlight { conn: over, corr: known, .. }
@@ -151,9 +151,9 @@ impl<K> Session<K> {
         self.calls.remove(place).map(|call| (place, call))
     }
 
-    /// Puts a call back to its place, to be tried again after the back-off.
+    /// Reinserts a call at its index, to be retried after the backoff.
     pub(super) fn retry(&mut self, env: &mut Env, place: usize, mut call: Call<K>) {
-        // Somebody else may lead by now.
+        // The leader may have changed.
         self.doubt(env, &call);
         call.state = State::Failed;
         call.again = true;
@@ -161,12 +161,13 @@ impl<K> Session<K> {
         self.back_off(env);
     }
 
-    /// Whom a call was sent to is not who leads: the next one asks anew.
+    /// Invalidates the cached leader or coordinator of a call, so that the next attempt looks it up
+    /// again.
     pub(super) fn doubt(&self, env: &mut Env, call: &Call<K>) {
         env.doubt_route(self.client, &call.request);
     }
 
-    /// The connection is gone.
+    /// Handles a closed connection by marking its in-flight calls for retry.
     pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
         let Some(broker) = self.conns.iter().find(|(_, of)| **of == conn).map(|(at, _)| *at) else {
             return;
@@ -186,7 +187,7 @@ impl<K> Session<K> {
         self.back_off(env);
     }
 
-    /// Forgets every call and closes the connection.
+    /// Closes all connections, and removes and returns all calls.
     pub(super) fn abandon(&mut self, env: &mut Env) -> Vec<Call<K>> {
         for conn in core::mem::take(&mut self.conns).into_values() {
             env.close(conn);
@@ -201,8 +202,8 @@ impl<K> Session<K> {
         calls.into()
     }
 
-    /// Something may be due: a request that nobody answered, a back-off that is over. Gives back
-    /// the call, if any, whose deadline has passed.
+    /// Handles request timeouts and the end of a backoff. Returns a call whose deadline has passed,
+    /// if there is one.
     pub(super) fn wake(&mut self, env: &mut Env) -> Option<Call<K>> {
         let late = env.now_us.saturating_sub(self.patience.request_us);
         let timed_out = |call: &Call<K>| match call.state {
@@ -214,13 +215,14 @@ impl<K> Session<K> {
             self.cut(env, conn);
         }
         let due = self.calls.iter().position(|call| {
-            // What is to be tried once is not given up before, while it is asked whom to send it to.
+            // A single-attempt call must not expire while it is still waiting for the leader
+            // lookup.
             let tried = call.again || call.deadline_us > call.asked_us;
             let over = call.deadline_us <= env.now_us && tried;
             over && !matches!(call.state, State::InFlight { .. })
         });
         if let Some(place) = due {
-            // The others have to go on.
+            // Wake up again to process the remaining calls.
             env.wake(self.client, env.now_us + 1);
             return self.calls.remove(place);
         }
@@ -235,10 +237,12 @@ impl<K> Session<K> {
         env.wake(self.client, self.backoff_until_us);
     }
 
-    /// Sends what may be sent. After a failure, nothing is sent until everything that is out has
-    /// come back; then all of it goes again in the old order, and what is new waits until that is
-    /// done: with more than five batches behind one that is repeated, a broker need not know it
-    /// any more.
+    /// Sends all calls that are ready.
+    ///
+    /// After a failure, nothing is sent until no request is in flight. The failed calls are then
+    /// resent in their original order, and new calls wait until they complete. A broker remembers
+    /// only the last five batches of a producer, so it might not recognize a retry that more
+    /// batches have followed.
     fn pump(&mut self, env: &mut Env) {
         if env.now_us < self.backoff_until_us {
             return;
@@ -261,7 +265,7 @@ impl<K> Session<K> {
             if in_flight >= self.most_in_flight {
                 break;
             }
-            // Those behind it wait too: their order counts.
+            // Later calls wait too, to preserve the order.
             let Some(broker) = env.route(self.client, &call.request) else { break };
             if !call.again {
                 self.failures = 0;
@@ -271,7 +275,7 @@ impl<K> Session<K> {
             let corr = self.next_corr;
             self.next_corr += 1;
             call.state = State::InFlight { conn, corr, since_us: env.now_us };
-            // What arrives a second time may be applied although the first time was refused.
+            // A duplicate may be applied even if the original was rejected.
             call.unsure |= env.send(conn, corr, call.version, call.request.clone());
             env.wake(self.client, env.now_us + self.patience.request_us);
             in_flight += 1;

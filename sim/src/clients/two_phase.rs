@@ -1,11 +1,11 @@
-//! A client of two-phase commit (KIP-939): a transaction of the broker and one of a database
-//! outside commit together or not at all.
+//! A two-phase commit client (KIP-939). A Kafka transaction and a transaction in an external
+//! database commit atomically.
 //!
-//! It writes records, waits for every answer, has the database decide ([`super::outside`]), and
-//! ends the transaction as was decided. It may die between any two steps. Its next instance takes
-//! over the database, keeps what is open (`keepPreparedTxn`) and ends it by what the database says:
-//! commit if that was decided, else abort. Two clients may share an id and a database; each takes
-//! over from the other whenever it begins anew.
+//! The client produces records, waits for all responses, records the decision in the database
+//! ([`super::outside`]), and ends the transaction accordingly. It may crash between any two steps.
+//! The next instance takes over the database, keeps the open transaction (`keepPreparedTxn`), and
+//! commits it if the database has a commit decision or aborts it otherwise. Two clients may share a
+//! transactional ID and a database; each fences the other when it restarts.
 //!
 //! O15 compares the decisions with the log.
 
@@ -25,7 +25,7 @@ use crate::choices::{Choices, Label};
 use crate::history::{ClientId, Event, Outcome, Part, Txn};
 use crate::world::Env;
 
-/// What a call was for.
+/// The purpose of a request.
 #[derive(Clone, Debug)]
 enum Kind {
     Find,
@@ -34,33 +34,33 @@ enum Kind {
     End,
 }
 
-/// What comes next.
+/// The client's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Nothing is known: the database is to be taken over and the coordinator to be found.
+    /// The client has just started. It must take over the database and find the coordinator.
     Anew,
-    /// InitProducerId.
+    /// The client must send InitProducerId.
     Identify,
-    /// Nothing is open.
+    /// No transaction is open.
     Idle,
-    /// So many records are to be sent yet.
+    /// A transaction is open, with `left` records still to send.
     Open { txn: Txn, left: u32 },
-    /// The database is to decide.
+    /// The transaction is waiting for the database's decision.
     Prepared { txn: Txn },
-    /// It has decided.
+    /// The database has decided.
     Decided { txn: Txn, commit: bool },
-    /// EndTxn is under way.
+    /// EndTxn is in flight.
     Ending { txn: Txn, commit: bool },
 }
 
-/// How many instances it may be in a row.
+/// The maximum number of restarts during fault injection.
 const MOST_LIVES: u32 = 8;
 
-/// A client of two-phase commit.
+/// A two-phase commit client.
 #[derive(Clone, Debug)]
 pub struct TwoPhase {
     client: ClientId,
-    /// The transactional id and its number in the history.
+    /// The transactional ID and its number in the history.
     id: (String, u32),
     parts: Part,
     session: Session<Kind>,
@@ -68,11 +68,11 @@ pub struct TwoPhase {
     instance: u32,
     identity: Identity,
     sequences: BTreeMap<Part, i32>,
-    /// A record of the transaction at hand is not in the log, or may not be.
+    /// Whether a record of the current transaction is, or may be, missing from the log.
     failed: bool,
-    /// What the database will decide of the transactions still to be begun, if it can commit.
+    /// The planned decision for each future transaction; `true` commits unless a write fails.
     wishes: VecDeque<bool>,
-    /// What it will decide of the one at hand.
+    /// The planned decision for the current transaction.
     wish: bool,
     asleep_until_us: u64,
     lives: u32,
@@ -83,8 +83,8 @@ pub struct TwoPhase {
 }
 
 impl TwoPhase {
-    /// A client that will run transactions over the first partitions, each with the decision that
-    /// its database is to make.
+    /// Creates a client that runs one transaction for each planned decision, on the first `parts`
+    /// partitions.
     #[must_use]
     pub fn new(client: ClientId, id: (String, u32), parts: Part, wishes: Vec<bool>) -> Self {
         Self {
@@ -108,7 +108,7 @@ impl TwoPhase {
         }
     }
 
-    /// The same, from a point of time on.
+    /// Sets the time at which the client starts, in microseconds.
     #[must_use]
     pub const fn starting_at(mut self, us: u64) -> Self {
         self.asleep_until_us = us;
@@ -126,12 +126,14 @@ impl TwoPhase {
     pub(super) fn waits_for(&self) -> String {
         let stage = self.stage;
         format!(
-            "two-phase client in {stage:?} as {:?}, last code {}",
+            "two-phase client in stage {stage:?} with producer ID and epoch {:?}; the last \
+                 error code was {}",
             self.identity, self.last_code
         )
     }
 
-    /// Faults are over: what is open is ended, nothing new is begun.
+    /// Called when fault injection ends. The client ends its open transaction and starts no new
+    /// one.
     pub(super) fn heal(&mut self, env: &mut Env) {
         (self.healed, self.done) = (true, false);
         self.lives = 0;
@@ -140,7 +142,7 @@ impl TwoPhase {
         env.wake(self.client, env.now_us);
     }
 
-    /// One more transaction has to commit.
+    /// Starts the liveness check, in which one more transaction must commit.
     pub fn prove_now(&mut self, env: &mut Env) {
         (self.proving, self.done) = (true, false);
         env.wake(self.client, env.now_us);
@@ -195,11 +197,11 @@ impl TwoPhase {
         let Response::InitProducerId(data) = response else { return };
         let (pid, epoch) = (data.producer_id, data.producer_epoch);
         self.become_producer((pid, epoch));
-        env.say(self.client, || format!("is producer {pid} epoch {epoch}"));
+        env.say(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
         let found = (data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
         let id = self.id.1;
         if found.0 < 0 {
-            // Leaders know of the fence as well: every marker was written.
+            // All markers have been written, so the partition leaders know about the fencing too.
             env.note(self.client, Event::Initialized { id, pid, epoch });
             self.stage = Stage::Idle;
             return;
@@ -211,7 +213,7 @@ impl TwoPhase {
         self.decide(env, txn, found, false);
     }
 
-    /// Has the database decide, if it has not.
+    /// Records a decision in the database, unless it already has one.
     fn decide(&mut self, env: &mut Env, txn: Txn, of: Identity, commit: bool) {
         match env.outside.decide(self.id.1, self.instance, of, commit) {
             Some(commit) => {
@@ -238,7 +240,7 @@ impl TwoPhase {
         self.failed = false;
     }
 
-    /// A call will not succeed.
+    /// Handles a call that failed permanently.
     fn refused(&mut self, env: &mut Env, call: &Call<Kind>) {
         env.say(self.client, || format!("gives up on {:?}", call.kind));
         if let Kind::Produce(app) = call.kind {
@@ -254,7 +256,7 @@ impl TwoPhase {
         env.note(self.client, Event::SendEnded { app, outcome, offset: None });
     }
 
-    /// Everything but the database is forgotten.
+    /// Discards all client state. Only the database survives.
     fn begin_anew(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
             if let Kind::Produce(app) = call.kind {
@@ -264,8 +266,8 @@ impl TwoPhase {
         self.lives += 1;
         self.done = self.lives >= MOST_LIVES && !self.healed;
         self.stage = Stage::Anew;
-        // Two owners that fence each other without rest would end nothing. Also the one whom the
-        // database took for overtaken may have opened the last transaction.
+        // Without a delay, two clients would fence each other and never finish a transaction. Even
+        // the client that the database has fenced may have opened the last transaction.
         let rest_ms = if self.healed {
             20 * u64::from(self.client)
         } else {
@@ -350,7 +352,7 @@ impl TwoPhase {
     }
 }
 
-/// InitProducerId of a new instance.
+/// Builds the InitProducerId request of a new instance, with `keepPreparedTxn` set.
 fn keep_prepared(id: &str) -> Request {
     Request::InitProducerId(InitProducerIdRequestData {
         transactional_id: Some(text(id)),

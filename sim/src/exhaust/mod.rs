@@ -1,12 +1,12 @@
-//! Every schedule of a small world: two producers, two partitions, one death.
+//! Exhaustive search over the schedules of a small world: two producers, two partitions, one crash.
 //!
-//! The world is cloned at every step, and a state that was there before is left out. The broker dies after
-//! any output of anything it does, by loss of power or not, and anything under way may be late. So much
-//! is possible that a full search does not end: it is bounded by how many things are late, as CHESS
-//! bounds preemptions. With each one more the search begins again, so what was covered when time ran
-//! out is a clear statement.
+//! The world is cloned at every step, and states that were already visited are skipped. The broker
+//! may crash after any output, with or without power loss, and any in-flight event may be delayed.
+//! A full search would not finish, so the number of delayed events is bounded, as CHESS bounds
+//! preemptions. The search restarts for each higher bound, so its coverage is well defined when the
+//! time limit is reached.
 //!
-//! Late means: until nothing else is under way. Time passes only then, too.
+//! A delayed event is held until nothing else is in flight. Time also advances only then.
 
 mod schedule;
 
@@ -23,48 +23,48 @@ use crate::trace::Trace;
 use crate::world::pins::Pins;
 use crate::world::{Death, Plan, World, base_properties};
 
-/// No input has more outputs after which to die.
+/// An upper bound on the number of outputs per input after which the broker can crash.
 const MOST_OUTPUTS: u32 = 8;
-/// How long a transaction may stay open, in ms: longer than any schedule.
+/// The transaction timeout in milliseconds, longer than any schedule.
 const TIMEOUT_MS: i32 = 10_000;
 
-/// Whether the two producers get in each other's way.
+/// Whether the two producers share a transactional ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Ids {
-    /// Each has a transactional id of its own.
+    /// Each producer has its own transactional ID.
     #[default]
     Own,
-    /// Both have the same: the second one takes over from the first.
+    /// Both use the same transactional ID, so the second fences the first.
     Same,
 }
 
-/// What is tried.
+/// The parameters of a search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bound {
-    /// Whose transactional ids there are.
+    /// The producers' transactional IDs.
     pub ids: Ids,
-    /// How many things are late in a schedule.
+    /// The maximum number of delayed events in a schedule.
     pub late: u32,
-    /// The disk acknowledges syncs that it does not do: that has to be found.
+    /// Whether the disk acknowledges syncs without performing them, which the search must detect.
     pub lying_disk: bool,
 }
 
-/// What was covered.
+/// The result of a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Covered {
-    /// Different states.
+    /// The number of distinct states.
     pub states: u64,
-    /// Runs that were judged at their end.
+    /// The number of runs that were completed and checked.
     pub runs: u64,
-    /// All within the bound was tried.
+    /// Whether all schedules within the bound were tried.
     pub is_done: bool,
-    /// The bound left nothing out: there is no other schedule.
+    /// Whether the bound excluded no schedule, so that the search was complete.
     pub is_all: bool,
-    /// What was found first, and how to get there.
+    /// The first failure and the schedule that leads to it.
     pub found: Option<(Schedule, Failure)>,
 }
 
-/// A state to go on from.
+/// A state that has yet to be expanded.
 struct Place {
     world: World,
     step: u32,
@@ -73,7 +73,8 @@ struct Place {
     way: Schedule,
 }
 
-/// The small world: each of two producers writes one transaction to both partitions.
+/// Builds the small world, in which each of two producers writes one transaction to both
+/// partitions.
 fn world(ids: Ids, lying_disk: bool, trace: Trace) -> Result<World, String> {
     let client = |at: u16| {
         let send = |part| Op::Send { part, count: 1 };
@@ -84,7 +85,7 @@ fn world(ids: Ids, lying_disk: bool, trace: Trace) -> Result<World, String> {
         Client::Producer(Box::new(producer))
     };
     let mut profile = Profile::dull();
-    // As often as somebody says, and never by itself.
+    // Enable crashes. With default choices they happen only where the schedule requests one.
     profile.set(Fault::Crash, 1);
     let plan = Plan {
         properties: base_properties(),
@@ -99,11 +100,11 @@ fn world(ids: Ids, lying_disk: bool, trace: Trace) -> Result<World, String> {
     World::new(plan, Source::dull(), trace, Pins::default())
 }
 
-/// Tries every schedule within a bound, for as long as it may go on.
+/// Tries every schedule within a bound, until the callback returns `false`.
 ///
 /// # Errors
 ///
-/// When there is no such world.
+/// Fails if the world cannot be built.
 pub fn exhaust(bound: Bound, mut goes_on: impl FnMut() -> bool) -> Result<Covered, String> {
     let mut first = world(bound.ids, bound.lying_disk, Trace::quiet())?;
     first.begin();
@@ -131,13 +132,13 @@ pub fn exhaust(bound: Bound, mut goes_on: impl FnMut() -> bool) -> Result<Covere
 }
 
 struct Search {
-    /// By state: with how many turns left it was gone on from.
+    /// For each visited state, the largest number of remaining delays with which it was expanded.
     seen: BTreeMap<u64, u32>,
     covered: Covered,
 }
 
 impl Search {
-    /// Whether a state is new, or can be left in more ways than before.
+    /// Returns whether a state is new, or has more delays remaining than on earlier visits.
     fn is_new(&mut self, place: &Place) -> bool {
         let state = place.world.state();
         let before = self.seen.get(&state).copied();
@@ -149,7 +150,7 @@ impl Search {
         is_new
     }
 
-    /// Goes on from a place in every way there is.
+    /// Pushes all successors of a state, or finishes and checks the run if no branching remains.
     fn go_on(&mut self, mut place: Place, places: &mut Vec<Place>) -> Option<(Schedule, Failure)> {
         if !place.world.is_working() || (place.late_left == 0 && !place.can_die) {
             self.covered.runs += 1;
@@ -158,7 +159,7 @@ impl Search {
             return (!found.is_empty()).then_some((place.way, Failure::Violations(found)));
         }
         let nexts = place.world.nexts();
-        // A thing that is late: everything else is as it was.
+        // Branch on delaying each enabled event. Nothing else changes.
         if nexts.len() > 1 && place.late_left == 0 {
             self.covered.is_all = false;
         } else if nexts.len() > 1 {
@@ -186,7 +187,7 @@ impl Search {
 }
 
 impl Place {
-    /// The same, where something does not go as usual.
+    /// Clones the state and appends a deviation, if any, to its schedule.
     fn after(&self, what: Option<What>) -> Self {
         let mut way = self.way.clone();
         way.0.extend(what.map(|what| Turn { step: self.step, what }));
@@ -194,13 +195,13 @@ impl Place {
     }
 }
 
-/// Every way to die of one input.
+/// Returns all crash points for one input.
 fn all_deaths() -> impl Iterator<Item = Death> {
     let all = |is_power| (0..MOST_OUTPUTS).map(move |outputs| Death { outputs, is_power });
     all(true).chain(all(false))
 }
 
-/// Runs one schedule and judges it.
+/// Runs one schedule and checks it.
 #[must_use]
 pub fn run_schedule(ids: Ids, schedule: &Schedule, lying_disk: bool, trace: Trace) -> Run {
     drive_world(
@@ -229,7 +230,7 @@ pub fn run_schedule(ids: Ids, schedule: &Schedule, lying_disk: bool, trace: Trac
     )
 }
 
-/// The usual next thing happens, if there is one.
+/// Delivers the next event in the default order, and returns whether there was one.
 fn go_on(world: &mut World, death: Option<Death>) -> bool {
     let next = world.nexts().first().copied().filter(|_| world.is_working());
     next.inspect(|&next| world.take(next, death)).is_some()
@@ -240,10 +241,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_small_world_keeps_its_word_wherever_the_broker_dies() {
+    fn no_crash_point_causes_a_violation() {
         for ids in [Ids::Own, Ids::Same] {
             let bound = Bound { ids, ..Bound::default() };
-            let covered = exhaust(bound, || true).expect("there is such a world");
+            let covered = exhaust(bound, || true).expect("the world should build");
             assert_eq!(covered.found, None);
             assert!(covered.is_done && !covered.is_all, "{covered:?}");
             assert!(covered.runs > 50, "{covered:?}");
@@ -251,11 +252,12 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_lies_is_found_and_found_again_by_its_schedule() {
+    fn lying_disk_is_detected_and_its_schedule_reproduces_it() {
         let bound = Bound { lying_disk: true, ..Bound::default() };
-        let covered = exhaust(bound, || true).expect("there is such a world");
-        let (schedule, failure) = covered.found.expect("a death takes what was acknowledged");
-        let again = schedule.to_string().parse().expect("it was written to be read");
+        let covered = exhaust(bound, || true).expect("the world should build");
+        let (schedule, failure) =
+            covered.found.expect("a crash should lose an acknowledged record");
+        let again = schedule.to_string().parse().expect("a printed schedule should parse");
         assert_eq!(run_schedule(Ids::Own, &again, true, Trace::quiet()).failure, Some(failure));
         assert_eq!(run_schedule(Ids::Own, &again, false, Trace::quiet()).failure, None);
     }

@@ -1,31 +1,31 @@
-//! A schedule as text: only where it leaves the usual order.
+//! The text form of a schedule, which lists only the deviations from the default order.
 
 use core::fmt;
 use core::str::FromStr;
 
 use crate::world::Death;
 
-/// Something that does not go as usual, after so many other things that happened.
+/// A deviation from the default order, after `step` events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Turn {
     pub(super) step: u32,
     pub(super) what: What,
 }
 
-/// What does not go as usual.
+/// The kind of deviation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum What {
-    /// The nth of those that might come next is late.
+    /// The nth enabled event is delayed.
     Late(u32),
-    /// The broker dies of what comes next.
+    /// The broker crashes while it handles the next event.
     Death(Death),
 }
 
-/// Where a run of the small world leaves the usual order, as text: `17:late2 30:power3`.
+/// The deviations of a run from the default order, written as `17:late2 30:power3`.
 ///
-/// After 17 things that happened, the third of those that might come next is held up until nothing else is
-/// under way; 0 is the first. In what it does after 30 the broker loses power, after three outputs;
-/// `process` says that only its process dies.
+/// `17:late2` means that after 17 events, the enabled event with index 2 is delayed until nothing
+/// else is in flight. `30:power3` means that after 30 events, the broker loses power after three
+/// outputs of the next one. `process` instead of `power` crashes only the process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schedule(pub(super) Vec<Turn>);
 
@@ -63,8 +63,12 @@ impl FromStr for Schedule {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let turns = text.split_whitespace().map(|part| {
-            turn(part)
-                .ok_or_else(|| format!("\"{part}\" is no turn, such as 17:late2 or 30:power3"))
+            turn(part).ok_or_else(|| {
+                format!(
+                    "invalid schedule entry \"{part}\": expected a form such as 17:late2 or \
+                     30:power3"
+                )
+            })
         });
         turns.collect::<Result<_, _>>().map(Self)
     }
@@ -75,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_is_read_as_it_is_written() {
+    fn schedule_text_round_trips() {
         for text in ["", "17:late2", "3:late1 17:process0 30:power7"] {
             assert_eq!(text.parse::<Schedule>().map(|read| read.to_string()), Ok(text.to_owned()));
         }

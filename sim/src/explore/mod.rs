@@ -1,4 +1,4 @@
-//! Many seeds, on many threads.
+//! Runs many seeds in parallel.
 
 mod run;
 
@@ -14,27 +14,27 @@ pub(crate) use self::run::{drive_world, words};
 use crate::trace::{Trace, mix};
 use crate::world::{Given, Seed};
 
-/// What to explore.
+/// The parameters of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct Exploration {
     /// The first seed.
     pub from: u64,
-    /// What is said of all worlds, and not drawn.
+    /// The settings that are fixed for all worlds instead of drawn from the seed.
     pub given: Given,
-    /// Only seeds whose world has several brokers; the others are passed over.
+    /// Whether to skip the seeds that do not generate a cluster.
     pub clusters: bool,
-    /// How many.
+    /// The number of seeds.
     pub seeds: u64,
-    /// On how many threads.
+    /// The number of threads.
     pub jobs: usize,
-    /// Every how manyth seed is run twice and its hashes compared; 0 for none.
+    /// Every Nth seed is run twice to check determinism. 0 disables the check.
     pub check_every: u64,
-    /// Stop after so many failing seeds.
+    /// The number of failing seeds after which to stop.
     pub most_failures: usize,
 }
 
 impl Default for Exploration {
-    /// No seeds, on one thread, none run twice, and all failures.
+    /// Returns zero seeds, one thread, no determinism check and no limit on failures.
     fn default() -> Self {
         Self {
             from: 0,
@@ -48,25 +48,25 @@ impl Default for Exploration {
     }
 }
 
-/// What exploring found.
+/// The results of an exploration.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// Seeds that were run.
+    /// The number of seeds run.
     pub seeds: u64,
-    /// Inputs that nodes were handed.
+    /// The number of inputs that nodes handled.
     pub inputs: u64,
-    /// Requests that clients sent.
+    /// The number of requests that clients sent.
     pub operations: u64,
-    /// Lives that nodes had.
+    /// The number of broker starts.
     pub lives: u64,
-    /// The worlds' time, added up.
+    /// The total simulated time.
     pub simulated: Duration,
     /// How often each mark was hit, in the order of `Mark::ALL`.
     pub marks: Vec<u64>,
     /// The failing seeds, ascending.
     pub failures: Vec<(u64, Failure)>,
-    /// The sum of the seeds' hashes, each mixed with its seed: the same in whatever order they
-    /// ran, and nothing to be kept of each.
+    /// The sum of the seeds' hashes, each mixed with its seed. A sum is independent of the order of
+    /// the runs and needs no storage per seed.
     pub hash: u64,
 }
 
@@ -87,21 +87,21 @@ impl Summary {
         }
     }
 
-    /// The marks that no seed hit, but for the one that stands for a fault.
+    /// Returns the marks that no seed hit, except `OwnRecordsTooLarge`, which indicates an error.
     pub fn marks_missed(&self) -> impl Iterator<Item = Mark> + '_ {
         let missed = Mark::ALL.iter().zip(&self.marks).filter(|&(_, &count)| count == 0);
         missed.map(|(&mark, _)| mark).filter(|&mark| mark != Mark::OwnRecordsTooLarge)
     }
 }
 
-/// Explores. `progress` is called with every failing seed as soon as it is known.
+/// Runs the seeds of `plan`. `progress` is called as soon as a seed fails.
 #[must_use]
 pub fn explore(plan: Exploration, progress: impl Fn(u64, &Failure) + Sync) -> Summary {
     explore_until(plan, &AtomicBool::new(false), progress, |_, _, _| {})
 }
 
-/// Explores until the plan is done or somebody stops it, and keeps what was found. `after` is
-/// called after every seed, with the sums and with what its run was.
+/// Like [`explore`], but returns early with the results so far if `stop` is set. `after` is called
+/// after every seed, with the totals and that seed's run.
 #[must_use]
 pub fn explore_until(
     plan: Exploration,
@@ -130,7 +130,8 @@ pub fn explore_until(
                     if let Some(failure) = &run.failure {
                         progress(seed, failure);
                     }
-                    let mut summary = shared.lock().expect("no thread panics with the summary");
+                    let mut summary =
+                        shared.lock().expect("the summary lock should not be poisoned");
                     summary.add(seed, &run);
                     after(&summary, seed, &run);
                     if summary.failures.len() >= plan.most_failures {
@@ -140,12 +141,13 @@ pub fn explore_until(
             });
         }
     });
-    let mut summary = shared.into_inner().expect("no thread panics with the summary");
+    let mut summary = shared.into_inner().expect("the summary lock should not be poisoned");
     summary.failures.sort_by_key(|&(seed, _)| seed);
     summary
 }
 
-/// Runs a seed, and now and then twice.
+/// Runs a seed. If its number is a multiple of `check_every`, runs it again and compares the
+/// hashes.
 fn checked(seed: Seed, check_every: u64) -> Run {
     let mut run = run_seed(seed, Trace::quiet());
     if check_every > 0 && seed.number.is_multiple_of(check_every) && run.failure.is_none() {

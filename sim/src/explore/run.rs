@@ -1,4 +1,5 @@
-//! One seed: draw its world, run it, judge it; panics of the core are findings, not crashes.
+//! Runs one seed: generates its world, runs it and checks the history. A panic in the core is
+//! caught and reported as a failure.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -13,12 +14,12 @@ use crate::trace::{Trace, hash_bytes};
 use crate::world::pins::Pins;
 use crate::world::{Cuts, Given, Outcome, Plan, Seed, World};
 
-/// What was wrong with a run.
+/// The reason why a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The core panicked: one of its invariants broke.
     Panic(String),
-    /// Oracles found something.
+    /// The oracles reported violations.
     Violations(Vec<Violation>),
     /// Two runs of one seed differ.
     Nondeterminism {
@@ -27,12 +28,13 @@ pub enum Failure {
         /// The second run's hash.
         second: u64,
     },
-    /// The world could not even be built.
+    /// The world could not be built.
     Setup(String),
 }
 
 impl Failure {
-    /// Who found it: an oracle, `panic`, `nondeterminism` or `setup`.
+    /// Returns the source of the failure: an oracle such as `O1`, `panic`, `nondeterminism` or
+    /// `setup`.
     #[must_use]
     pub fn found_by(&self) -> String {
         match self {
@@ -45,7 +47,7 @@ impl Failure {
         }
     }
 
-    /// The exit code that tells this kind from the others.
+    /// Returns the process exit code for this kind of failure.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
@@ -61,9 +63,9 @@ impl core::fmt::Display for Failure {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::Panic(what) => write!(f, "broken invariant: {what}"),
-            Self::Setup(what) => write!(f, "no world: {what}"),
+            Self::Setup(what) => write!(f, "setup failed: {what}"),
             Self::Nondeterminism { first, second } => {
-                write!(f, "nondeterminism: {first:016x} and {second:016x}")
+                write!(f, "nondeterminism: two runs have the hashes {first:016x} and {second:016x}")
             }
             Self::Violations(found) => {
                 for (index, violation) in found.iter().enumerate() {
@@ -78,30 +80,30 @@ impl core::fmt::Display for Failure {
     }
 }
 
-/// A finished run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// What was wrong, if anything.
+    /// The failure, if any.
     pub failure: Option<Failure>,
-    /// The hash of everything that happened.
+    /// The trace hash.
     pub hash: u64,
-    /// Inputs that nodes were handed.
+    /// The number of inputs that nodes handled.
     pub inputs: u64,
-    /// Requests that clients sent.
+    /// The number of requests that clients sent.
     pub operations: u64,
-    /// How long it was in the world's time.
+    /// The simulated duration.
     pub simulated: Duration,
-    /// Lives that nodes had.
+    /// The number of broker starts.
     pub lives: u64,
     /// How often each mark was hit, in the order of `Mark::ALL`.
     pub marks: Vec<u64>,
-    /// Pinned faults that never struck.
+    /// The scripted faults that never fired.
     pub unused_pins: Vec<String>,
-    /// The lines of the trace, when they were kept.
+    /// The trace lines, if they were stored.
     pub lines: Vec<String>,
-    /// The run as a story, when it was told.
+    /// The timeline, if one was built.
     pub story: Option<Box<Story>>,
-    /// The choices, when they were recorded.
+    /// The choice log, if one was recorded.
     pub recording: Option<Recording>,
 }
 
@@ -116,7 +118,7 @@ pub fn run_seed(seed: impl Into<Seed>, trace: Trace) -> Run {
     })
 }
 
-/// Runs one seed and keeps its choices.
+/// Runs one seed and records its choices.
 #[must_use]
 pub fn record_seed(seed: Seed, trace: Trace) -> Run {
     run_world(|| {
@@ -127,7 +129,7 @@ pub fn record_seed(seed: Seed, trace: Trace) -> Run {
     })
 }
 
-/// Runs recorded choices without what is cut, and records them anew.
+/// Replays a choice log with the given parts of the plan removed, and records the choices again.
 #[must_use]
 pub fn run_recorded(recording: &Recording, cuts: &Cuts, trace: Trace) -> Run {
     run_world(|| {
@@ -138,30 +140,31 @@ pub fn run_recorded(recording: &Recording, cuts: &Cuts, trace: Trace) -> Run {
     })
 }
 
-/// The plan that recorded choices draw, without what is cut.
+/// Returns the plan that a choice log generates, with the given parts removed.
 #[must_use]
 pub fn plan_of(recording: &Recording, cuts: &Cuts) -> Plan {
     Plan::draw(&mut Source::recorded(recording), Given::default()).without(cuts)
 }
 
-/// Whether a seed's world has several brokers.
+/// Returns whether a seed generates a cluster, that is, several brokers or a bucket.
 #[must_use]
 pub fn has_several_brokers(seed: Seed) -> bool {
     let brokers = Plan::draw(&mut Source::seeded(seed.number), seed.given).brokers;
     brokers.count > 1 || brokers.bucket
 }
 
-/// A number that tells plans apart: settings, clients with their steps, faults with their rates.
+/// Returns a hash of a plan: its configuration, its clients and their operations, and its fault
+/// rates.
 #[must_use]
 pub fn config_hash(plan: &Plan) -> u64 {
     hash_bytes(format!("{plan:?}").as_bytes())
 }
 
-/// Runs one seed for its history.
+/// Runs one seed and returns its history.
 ///
 /// # Errors
 ///
-/// When there is no such world.
+/// Fails if the world cannot be built.
 pub fn history_of(seed: impl Into<Seed>) -> Result<History, String> {
     let Seed { number, given } = seed.into();
     let mut choices = Source::seeded(number);
@@ -171,13 +174,13 @@ pub fn history_of(seed: impl Into<Seed>) -> Result<History, String> {
     Ok(world.outcome().history)
 }
 
-/// Runs and judges a world.
+/// Runs a world and checks its history.
 #[must_use]
 pub fn run_world(make: impl FnOnce() -> Result<World, String>) -> Run {
     drive_world(make, World::run)
 }
 
-/// Judges a world that somebody drives to its end.
+/// Builds a world, runs it to the end with `drive`, and checks its history.
 pub(crate) fn drive_world(
     make: impl FnOnce() -> Result<World, String>,
     drive: impl FnOnce(&mut World),
@@ -202,7 +205,7 @@ pub(crate) fn words(panic: &(dyn core::any::Any + Send)) -> String {
         .downcast_ref::<String>()
         .cloned()
         .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-        .unwrap_or_else(|| "a panic without words".to_owned())
+        .unwrap_or_else(|| "panic with a non-string payload".to_owned())
 }
 
 fn finished(mut outcome: Outcome, marks: Vec<u64>) -> Run {

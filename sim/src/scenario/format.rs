@@ -11,37 +11,37 @@ use crate::history::{ClientId, Part};
 use crate::record::RecordedTable;
 use crate::world::pins::{Act, At, Harm, MovedTopic, Pin};
 
-/// A file, as it is written.
+/// The serialized form of a scenario.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
-    /// What happens, in one sentence.
+    /// A one-sentence description.
     pub(super) title: String,
-    /// `pass`, or `violates O5`.
+    /// The expected result: `pass`, or for example `violates O5`.
     #[serde(default = "pass")]
     pub(super) expect: String,
-    /// The marks that have to be hit.
+    /// The marks that must be hit.
     #[serde(default)]
     pub(super) marks: Vec<String>,
-    /// Marks that have to be hit exactly so often: what tells the states apart that a crash may
-    /// find.
+    /// The marks that must be hit an exact number of times. This distinguishes the states in which
+    /// a crash can happen.
     #[serde(default)]
     pub(super) counts: BTreeMap<String, u64>,
-    /// Where choices come from that no fault pins; without one they are dull.
+    /// The seed for all choices that are not scripted. Without it they take their defaults.
     pub(super) seed: Option<u64>,
-    /// The size of an explored seed's world; without one it is drawn.
+    /// The world size of an explored seed. Drawn from the seed if absent.
     pub(super) size: Option<String>,
-    /// Whether an explored seed's world has `durability=os`. That is not drawn, so that seeds from
-    /// before there were such worlds mean what they did.
+    /// Whether an explored seed uses `durability=os`. This is never drawn, so that seeds saved
+    /// before the option existed generate the same world.
     #[serde(default)]
     pub(super) os: bool,
-    /// Whether an explored seed's brokers keep their logs in a bucket. That is not drawn, either.
+    /// Whether an explored seed's brokers store their logs in a bucket. This is never drawn either.
     #[serde(default)]
     pub(super) bucket: bool,
-    /// Whether `seed` draws the whole world, as `explore` does.
+    /// Whether the whole world is generated from `seed`, as in `explore`.
     #[serde(default)]
     pub(super) explored: bool,
-    /// What a saved seed found, when and where.
+    /// The original failure of a saved seed.
     #[serde(default)]
     pub(super) found: Option<Found>,
     /// The choices of a recorded run.
@@ -54,17 +54,18 @@ pub(super) struct File {
     pub(super) faults: Vec<FaultEntry>,
 }
 
-/// What a saved seed found.
+/// The original failure of a saved seed.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Found {
     /// The oracle, `panic` or `nondeterminism`.
     pub by: String,
-    /// What was seen, in words.
+    /// The failure message.
     pub what: String,
-    /// The commit it was found on. On another, the same seed may draw another world.
+    /// The commit on which it was found. On another commit the same seed may generate a different
+    /// world.
     pub commit: String,
-    /// The faults that were on, with their rates in 10,000.
+    /// The enabled faults, with their rates per 10,000.
     #[serde(default)]
     pub faults: Vec<String>,
 }
@@ -78,20 +79,21 @@ fn pass() -> String {
 pub(super) struct Cluster {
     pub(super) partitions: Part,
     pub(super) groups: u16,
-    /// Whether the topic of the groups' offsets is created by whoever needs it first.
+    /// Whether the offsets topic is created by the first client that needs it.
     pub(super) late_groups: bool,
     pub(super) timeout_ms: i32,
     pub(super) work_ms: u64,
     pub(super) properties: BTreeMap<String, String>,
-    /// More than one are members of a cluster.
+    /// The number of brokers. More than one form a cluster.
     pub(super) brokers: usize,
-    /// Brokers that do not know WriteTxnMarkers v2.
+    /// The brokers that do not support WriteTxnMarkers v2.
     pub(super) of_old: Vec<usize>,
-    /// Whether clients ask them who leads; else they are told.
+    /// Whether clients look up leaders with requests. Otherwise the simulator supplies them.
     pub(super) asked: bool,
-    /// Whether they keep their logs in a bucket; else the world says who leads, and keeps them.
+    /// Whether the brokers store their logs in a bucket. Otherwise the simulator assigns the
+    /// leaders and stores the logs.
     pub(super) bucket: bool,
-    /// How long members of a group may be silent, in ms.
+    /// The session timeout of group members, in milliseconds.
     pub(super) session_ms: i32,
 }
 
@@ -118,15 +120,16 @@ impl Default for Cluster {
 pub(super) struct ClientEntry {
     /// `v2`, `classic`, `idempotent`, `two-phase` or `member`.
     kind: String,
-    /// The transactional id.
+    /// The transactional ID.
     pub(super) id: Option<String>,
-    /// The protocol that a member speaks: `classic` or `consumer`.
+    /// A member's group protocol: `classic` or `consumer`.
     pub(super) protocol: Option<String>,
-    /// What a member is as a producer: `v2` or `classic`.
+    /// A member's producer kind: `v2` or `classic`.
     pub(super) producer: Option<String>,
-    /// The number of a static member's instance id.
+    /// The number in a static member's instance ID.
     pub(super) instance: Option<u32>,
-    /// Whether requests may arrive after their connection is gone; always so but for `classic`.
+    /// Whether requests may arrive after their connection has closed. Always the case except for
+    /// `classic`.
     #[serde(default)]
     late: bool,
     #[serde(default)]
@@ -157,26 +160,26 @@ struct Place {
     disk: Option<String>,
     bucket: Option<String>,
     path: String,
-    /// The broker that asks the bucket.
+    /// The broker that sends the bucket request.
     broker: Option<usize>,
-    /// Counts only what comes after this mark.
+    /// Only occurrences after this mark are counted.
     after: Option<String>,
     ready: bool,
     ms: Option<u64>,
 }
 
 impl File {
-    /// Whether there are members of a group.
+    /// Returns whether the scenario has group members.
     pub(super) fn has_members(&self) -> bool {
         self.clients.iter().any(|entry| entry.kind == members::KIND)
     }
 
-    /// The partitions: the common ones, and the one that members write to.
+    /// Returns the number of partitions, including the output partition of the group members.
     pub(super) fn parts(&self) -> Part {
         self.cluster.partitions + Part::from(self.has_members())
     }
 
-    /// The clients of the file, and a reader of each isolation.
+    /// Builds the file's clients, plus one reader for each isolation level.
     pub(super) fn make_clients(&self) -> Result<Vec<Client>, ScenarioError> {
         let mut ids: Vec<&str> = Vec::new();
         let mut clients = Vec::new();
@@ -219,8 +222,9 @@ impl File {
         Ok(clients)
     }
 
-    /// A client that commits together with a database; each of its operations is a transaction and
-    /// says what the database decides, or until when it sleeps at first. One file has one database.
+    /// Builds a two-phase commit client. Each `commit` or `abort` is one transaction with that
+    /// decision, and a leading `until` sets the start time. All such clients in a file share one
+    /// database.
     fn make_two_phase(
         &self,
         client: ClientId,
@@ -277,17 +281,21 @@ impl FaultEntry {
         } else if place.ready {
             At::Ready
         } else {
-            return Err(ScenarioError::Fault("a fault without a place".to_owned()));
+            return Err(ScenarioError::Fault("`at` does not specify a trigger".to_owned()));
         };
         let after = place.after.as_deref().map(known_mark).transpose()?;
         Ok(Pin::new(at, self.nth, act(&self.act)?).after(after))
     }
 }
 
-/// Reads `crash`, `crash 2000`, `tear 1`, `drop`, `delay 5000`, `io`, `no-space`, `pause 1 8000`,
-/// `jump -5000`, `move transactions 0 1 late 3000` (also `records`, `offsets`; the broker, and when
-/// the others hear of it), `lose checkpoints`, `lose segment 0 1`, `rot 0`; of a bucket `unheard`,
-/// `unheard 8000`, `repeated`, `conflict`, `cut 8000`; times in ms.
+/// Parses a fault action. Times are in milliseconds.
+///
+/// * General: `crash`, `crash 2000`, `tear 1`, `drop`, `delay 5000`, `io`, `no-space`, `pause 1
+///   8000`, `jump -5000`.
+/// * Leader change: `move transactions 0 1 late 3000` (also `records` and `offsets`), with the
+///   partition, the new leader and the delay until the other brokers are notified.
+/// * Disk damage: `lose checkpoints`, `lose segment 0 1`, `rot 0`.
+/// * Bucket: `unheard`, `unheard 8000`, `repeated`, `conflict`, `cut 8000`.
 fn act(text: &str) -> Result<Act, ScenarioError> {
     let error = || ScenarioError::Fault(text.to_owned());
     let us = |word: &str| word.parse::<u64>().map(|ms| ms * 1_000).map_err(|_| error());

@@ -1,5 +1,5 @@
-//! Members of a group in scenario files: consumers that transform, each record of the common
-//! partitions into one of a partition behind them, with the group's offset in the transaction.
+//! Group members in scenario files. They transform each record of the shared partitions into a
+//! record of an additional partition, and commit the group's offset in the same transaction.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use super::format::{ClientEntry, Cluster};
 use crate::clients::{Client, Member, MemberPlan, ProducerKind, Script, Timeouts};
 use crate::history::{ClientId, GroupProtocol};
 
-/// The kind of client.
+/// The value of `kind` for a group member.
 pub(super) const KIND: &str = "member";
-/// The number of the first transactional id, far from the producers'.
+/// The number of the first member's transactional ID, well above those of the producers.
 const FIRST_ID: u32 = 1_000;
 
-/// The settings of the broker that let a group move as fast as a scenario does; those of the file
-/// come after.
+/// Returns broker properties that make groups rebalance fast enough for a scenario. The file's own
+/// properties override them.
 pub(super) fn properties(session_ms: i32) -> BTreeMap<String, String> {
     [
         ("group.min.session.timeout.ms", 100),
@@ -30,7 +30,7 @@ pub(super) fn properties(session_ms: i32) -> BTreeMap<String, String> {
     .collect()
 }
 
-/// Member number `nth` of the file.
+/// Builds the file's `nth` member.
 pub(super) fn member(
     (client, nth): (ClientId, u32),
     entry: &ClientEntry,

@@ -1,8 +1,9 @@
-//! Scenarios: named situations with their faults pinned to named points, all other choices dull.
+//! Scenarios: scripted runs that inject faults at named points and use the default for all other
+//! choices.
 //!
-//! A scenario names the coverage marks it must hit. When it no longer hits them, or a pinned
-//! fault no longer strikes, it is *stale* and fails: it would otherwise go on passing without
-//! testing what it is named after.
+//! A scenario lists the coverage marks that it must hit. If it no longer hits them, or a scripted
+//! fault no longer fires, it is *stale* and fails. Otherwise it would keep passing without testing
+//! the behaviour that it is named after.
 
 mod format;
 mod members;
@@ -22,20 +23,20 @@ use crate::trace::Trace;
 use crate::world::pins::{Pin, Pins};
 use crate::world::{Brokers, Given, Plan, Seed, Size, World, base_properties};
 
-/// Why a file is no scenario.
+/// An error in loading a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScenarioError {
-    /// It cannot be read.
+    /// The file cannot be read or parsed.
     File(String),
-    /// The core has no such mark.
+    /// An unknown coverage mark.
     Mark(String),
-    /// Worlds have no such size.
+    /// An unknown world size.
     Size(String),
-    /// There is no such kind of client.
+    /// An unknown kind of client.
     Client(String),
-    /// There is no such fault.
+    /// An invalid fault.
     Fault(String),
-    /// There is no such operation.
+    /// An invalid client operation.
     Op(OpError),
     /// `expect` is neither `pass` nor `violates On`.
     Expect(String),
@@ -45,12 +46,17 @@ impl fmt::Display for ScenarioError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(why) => write!(f, "{why}"),
-            Self::Mark(name) => write!(f, "the core has no mark \"{name}\""),
-            Self::Size(name) => write!(f, "\"{name}\" is no size of a world"),
-            Self::Client(kind) => write!(f, "\"{kind}\" is no kind of client"),
-            Self::Fault(text) => write!(f, "\"{text}\" is no fault"),
+            Self::Mark(name) => write!(f, "unknown coverage mark \"{name}\""),
+            Self::Size(name) => {
+                write!(f, "unknown world size \"{name}\": expected small, medium or large")
+            }
+            Self::Client(kind) => write!(f, "unknown client kind \"{kind}\""),
+            Self::Fault(text) => write!(f, "invalid fault: {text}"),
             Self::Op(error) => write!(f, "{error}"),
-            Self::Expect(text) => write!(f, "\"{text}\" is nothing to expect"),
+            Self::Expect(text) => write!(
+                f,
+                "invalid expect value \"{text}\": expected \"pass\" or \"violates O<number>\""
+            ),
         }
     }
 }
@@ -63,38 +69,38 @@ impl From<OpError> for ScenarioError {
     }
 }
 
-/// What a scenario is to end in.
+/// The expected result of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
-    /// Nothing found.
+    /// The run has no failure.
     Pass,
-    /// This oracle speaks.
+    /// The oracle with this number reports a violation.
     Violates(u8),
 }
 
-/// A scenario.
+/// A parsed scenario file.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// What happens, in one sentence.
+    /// A one-sentence description.
     pub title: String,
-    /// What it is to end in.
+    /// The expected result.
     pub expect: Expect,
-    /// The marks that have to be hit.
+    /// The marks that must be hit.
     pub marks: Vec<Mark>,
-    /// The marks that have to be hit exactly so often.
+    /// The marks that must be hit an exact number of times.
     pub counts: Vec<(Mark, u64)>,
-    /// The recorded run that the file is, if it is one.
+    /// The recorded run, if the file contains one.
     pub recorded: Option<RecordedRun>,
     file: File,
     pins: Vec<Pin>,
 }
 
 impl Scenario {
-    /// Reads a scenario's text.
+    /// Parses a scenario.
     ///
     /// # Errors
     ///
-    /// When it is none.
+    /// Fails if the text is not a valid scenario.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         let file: File =
             toml::from_str(text).map_err(|error| ScenarioError::File(error.to_string()))?;
@@ -118,18 +124,18 @@ impl Scenario {
         Ok(Self { title: file.title.clone(), expect, marks, counts, recorded, file, pins })
     }
 
-    /// Reads a scenario's file.
+    /// Reads and parses a scenario file.
     ///
     /// # Errors
     ///
-    /// When it cannot be read or is none.
+    /// Fails if the file cannot be read or is not a valid scenario.
     pub fn load(path: &Path) -> Result<Self, ScenarioError> {
         let text = std::fs::read_to_string(path)
             .map_err(|error| ScenarioError::File(format!("{}: {error}", path.display())))?;
         Self::parse(&text)
     }
 
-    /// Runs it.
+    /// Runs the scenario.
     #[must_use]
     pub fn run(&self, trace: Trace) -> Run {
         if let Some(recorded) = &self.recorded {
@@ -169,7 +175,7 @@ impl Scenario {
         })
     }
 
-    /// The seed of the file, with what the file says of its world.
+    /// Returns the file's seed, with the world overrides from the file.
     #[must_use]
     pub fn seed(&self) -> Option<Seed> {
         let size = self.file.size.as_deref().and_then(Size::from_name);
@@ -177,20 +183,20 @@ impl Scenario {
         self.file.seed.map(|number| Seed { number, given: Given { size, os, bucket } })
     }
 
-    /// What the run found once, if its file says so.
+    /// Returns the failure that the run originally had, if the file records one.
     #[must_use]
     pub const fn found(&self) -> Option<&Found> {
         self.file.found.as_ref()
     }
 
-    /// Whether `seed` draws the whole world.
+    /// Returns whether the whole world is generated from `seed`.
     #[must_use]
     pub const fn is_explored(&self) -> bool {
         self.file.explored
     }
 
-    /// What a recorded run's file says that does not hold here: another commit, another world, another
-    /// trace, marks that are not hit. It is run all the same.
+    /// Returns the differences between a recorded run's file and this replay: the commit, the
+    /// configuration hash, the trace hash and marks that were not hit. They are not failures.
     #[must_use]
     pub fn differences(&self, commit: &str, run: &Run) -> Vec<String> {
         let (Some(table), Some(recorded)) = (&self.file.recorded, &self.recorded) else {
@@ -204,13 +210,17 @@ impl Scenario {
         }
         let config = recorded.config();
         if table.config != config {
-            found.push(format!("configuration {} when recorded, {config} now", table.config));
+            found.push(format!(
+                "the configuration hash was {} when recorded and is now {config}",
+                table.config
+            ));
         }
         let hash = format!("{:016x}", run.hash);
         if table.hash != hash {
-            found.push(format!("trace {} when recorded, {hash} now", table.hash));
+            found
+                .push(format!("the trace hash was {} when recorded and is now {hash}", table.hash));
         }
-        found.extend(self.missed(run).map(|mark| format!("the mark {} is not hit", mark.name())));
+        found.extend(self.missed(run).map(|mark| format!("the mark {} was not hit", mark.name())));
         found
     }
 
@@ -218,7 +228,8 @@ impl Scenario {
         self.marks.iter().filter(|&&mark| run.marks.get(mark as usize) == Some(&0))
     }
 
-    /// What is wrong with a run of this scenario; `None` when it went as it is to.
+    /// Returns the reason why a run does not meet this scenario's expectations, or `None` if it
+    /// does.
     #[must_use]
     pub fn complaint(&self, run: &Run) -> Option<String> {
         match (self.expect, &run.failure) {
@@ -227,26 +238,27 @@ impl Scenario {
                 if found.iter().any(|violation| violation.oracle == oracle) => {}
             (Expect::Violates(oracle), found) => {
                 return Some(format!(
-                    "O{oracle} was to speak; found: {}",
+                    "expected a violation of O{oracle}, found: {}",
                     found.as_ref().map_or("nothing".to_owned(), ToString::to_string)
                 ));
             }
             (Expect::Pass, None) => {}
         }
         if let Some(pin) = run.unused_pins.first() {
-            return Some(format!("stale: the fault at {pin} never struck"));
+            return Some(format!("stale: the fault at {pin} never fired"));
         }
         let hits = |mark: Mark| run.marks.get(mark as usize).copied().unwrap_or(0);
         if let Some(&(mark, count)) = self.counts.iter().find(|&&(mark, count)| hits(mark) != count)
         {
             return Some(format!(
-                "stale: the mark {} was hit {} times, not {count}",
+                "stale: the mark {} was hit {} times, expected {count}",
                 mark.name(),
                 hits(mark)
             ));
         }
         if self.recorded.is_some() {
-            // Its choices cannot follow a broker that does one file operation more.
+            // Recorded choices go out of step as soon as the broker performs one more file
+            // operation, so missed marks are not a failure.
             return None;
         }
         self.missed(run).next().map(|mark| format!("stale: the mark {} was not hit", mark.name()))

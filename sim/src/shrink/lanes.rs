@@ -1,4 +1,4 @@
-//! Making choices dull, earlier and lower.
+//! Shrinking passes on the choice log: they reset choices, move faults earlier and lower values.
 
 use super::Shrinker;
 use crate::choices::{Choice, Label, Lane};
@@ -22,7 +22,7 @@ impl Shrinker<'_> {
         candidate
     }
 
-    /// A kind of fault does not exist.
+    /// Tries to disable each kind of fault.
     pub(super) fn drop_fault_kinds(&mut self) {
         let lane = (Label::FaultOn, 0);
         for at in self.lively_at(lane) {
@@ -35,15 +35,15 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Single faults, and spans of them, do not strike.
+    /// Tries to remove ranges of faults, down to single faults.
     pub(super) fn dull_faults(&mut self) {
         for lane in self.lanes(Label::is_fault) {
             self.dull_lane(lane, 1);
         }
     }
 
-    /// Everything else is dull: a lane as a whole, then spans, down to single choices where there
-    /// are few.
+    /// Tries to reset all other choices to their default: a whole stream first, then ranges, down
+    /// to single choices if the stream has few.
     pub(super) fn dull_lanes(&mut self) {
         for lane in self.lanes(|label| !label.is_fault()) {
             let least = if self.lively_at(lane).len() > 64 { 16 } else { 1 };
@@ -68,8 +68,7 @@ impl Shrinker<'_> {
         });
     }
 
-    /// Deletes dull choices before lively ones, so that a fault strikes earlier and less has to
-    /// happen before it.
+    /// Deletes default choices that precede a fault, so that it fires earlier in the run.
     pub(super) fn strike_earlier(&mut self) {
         for lane in self.lanes(Label::is_fault) {
             let mut size = self.best.choices.lane(lane).len();
@@ -93,7 +92,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Lowers numbers: by halves towards 0.
+    /// Lowers the values of choices by binary search.
     pub(super) fn lower_numbers(&mut self) {
         for lane in self.lanes(|label| !label.is_fault()) {
             let lively = self.lively_at(lane);
@@ -117,7 +116,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// A lower number makes a run smaller by nothing else that is counted.
+    /// Tries a candidate with a lower value. The cost ignores values, so an equal cost is accepted.
     fn attempt_lower(&mut self, candidate: RecordedRun) -> bool {
         let cost = self.cost;
         self.cost.2 += 1;
@@ -128,8 +127,8 @@ impl Shrinker<'_> {
         taken
     }
 
-    /// The candidate with every struck fault at another moment, earlier ones being likelier: with
-    /// less to do there are fewer moments.
+    /// Returns the candidate with each fault moved to a random position. Earlier positions are more
+    /// likely, because a smaller run has fewer of them.
     pub(super) fn with_faults_moved(&mut self, candidate: &RecordedRun) -> RecordedRun {
         let mut moved = candidate.clone();
         let lanes: Vec<(Lane, Vec<Choice>)> = candidate

@@ -1,11 +1,11 @@
-//! Makes a recorded run small, and keeps what it shows: the oracle that spoke, or the marks of a run
-//! that finds nothing.
+//! Minimizes a recorded run while it still fails the same oracle or, for a passing run, still hits
+//! the required marks.
 //!
-//! Coarse first: whole clients, whole kinds of faults, whole transactions, then single steps and
-//! single faults; then choices are set to dull, spans of dull ones before a fault are deleted (so
-//! that it strikes earlier), and numbers are lowered. What is left out makes later inputs come
-//! earlier, so a cut that fails is tried again with the faults that are left at other moments.
-//! All of it again until nothing helps or the time is up.
+//! Coarse passes come first: they remove whole clients, kinds of faults and transactions, then
+//! single operations and faults. Later passes reset choices to their default, delete default
+//! choices before a fault so that it fires earlier, and lower values. A removal makes later inputs
+//! arrive earlier, so an unsuccessful one is retried with the remaining faults at other positions.
+//! The passes repeat until none makes progress or the time limit is reached.
 
 mod lanes;
 mod plan;
@@ -22,42 +22,49 @@ use crate::explore::{Failure, Run};
 use crate::record::RecordedRun;
 use crate::trace::Trace;
 
-/// What shrinking did.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The smallest run found.
     pub run: RecordedRun,
-    /// How many runs it took.
+    /// The number of runs tried.
     pub tries: u64,
-    /// Whether nothing more could be done, rather than the time being up.
+    /// Whether shrinking stopped because no pass made progress, rather than at the time limit.
     pub finished: bool,
 }
 
-/// How small a run is: steps, then choices that are not dull, then their length.
+/// The size of a run, compared in order: steps, non-default choices, total choices.
 type Cost = (usize, usize, usize);
 
 pub(crate) struct Shrinker<'c> {
     best: RecordedRun,
     cost: Cost,
-    /// Whether a run shows what the first one does.
+    /// Returns whether a run still reproduces the original result.
     shows: &'c dyn Fn(&Run) -> bool,
     tries: u64,
     random: Xoshiro256PlusPlus,
     time_is_up: &'c dyn Fn() -> bool,
 }
 
-/// Makes a run small within a time; `None` when the run finds nothing to begin with.
+/// Shrinks a failing run within a time limit. Returns `None` if the run does not fail.
 #[must_use]
-#[allow(clippy::disallowed_methods, reason = "how long people wait is no part of a run")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the time limit bounds shrinking and does not affect a run"
+)]
 pub fn shrink(run: &RecordedRun, limit: Duration) -> Option<Shrunk> {
     let began = std::time::Instant::now();
     let time_is_up = move || began.elapsed() >= limit;
     shrink_until(run, &time_is_up)
 }
 
-/// Makes a run small that finds nothing and hits these marks; `None` when it does not.
+/// Shrinks a passing run while it still hits `marks`. Returns `None` if the run fails or misses a
+/// mark.
 #[must_use]
-#[allow(clippy::disallowed_methods, reason = "how long people wait is no part of a run")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the time limit bounds shrinking and does not affect a run"
+)]
 pub fn shrink_to_marks(run: &RecordedRun, marks: &[Mark], limit: Duration) -> Option<Shrunk> {
     let began = std::time::Instant::now();
     let time_is_up = move || began.elapsed() >= limit;
@@ -76,7 +83,7 @@ pub(crate) fn shrink_to_marks_until(
     shows(&first).then(|| shrink_while(run, first, &shows, time_is_up))
 }
 
-/// Makes a run small until somebody says that it is enough.
+/// Shrinks a failing run until `time_is_up` returns `true`.
 pub(crate) fn shrink_until(run: &RecordedRun, time_is_up: &dyn Fn() -> bool) -> Option<Shrunk> {
     let first = run.run(Trace::quiet());
     let found_by = first.failure.as_ref().map(Failure::found_by)?;
@@ -120,7 +127,7 @@ fn cost(run: &RecordedRun) -> Cost {
 }
 
 impl Shrinker<'_> {
-    /// Takes a candidate when it is smaller and shows the same.
+    /// Accepts a candidate if it is smaller and reproduces the original result.
     fn attempt(&mut self, candidate: RecordedRun) -> bool {
         if (self.time_is_up)() || candidate == self.best {
             return false;
@@ -130,7 +137,7 @@ impl Shrinker<'_> {
         if !(self.shows)(&run) {
             return false;
         }
-        // What the run did not ask for is gone from its own recording.
+        // The new choice log omits the choices that the run did not draw.
         let choices = run.recording.map_or(candidate.choices, |recording| recording.trimmed());
         let normal = RecordedRun { choices, cuts: candidate.cuts };
         let cost = cost(&normal);
@@ -141,7 +148,7 @@ impl Shrinker<'_> {
         true
     }
 
-    /// The same, and when it fails a few times more with the faults at other moments.
+    /// Like [`Self::attempt`], but retries up to `times` times with the faults at other positions.
     fn attempt_moved(&mut self, candidate: RecordedRun, times: u32) -> bool {
         if self.attempt(candidate.clone()) {
             return true;
@@ -155,12 +162,12 @@ impl Shrinker<'_> {
         })
     }
 
-    /// A number below `n`, for the search only.
+    /// Returns a random number below `n`. It affects only the search, not the runs.
     fn below(&mut self, n: usize) -> usize {
         self.random.random_range(0..n.max(1))
     }
 
-    /// Tries to leave out spans of `count` things, halves first, then smaller ones.
+    /// Calls `smaller` with ranges of `0..count`: first the whole range, then halves, and so on.
     fn spans(&mut self, count: usize, mut smaller: impl FnMut(&mut Self, usize, usize)) {
         let mut size = count;
         while size > 0 && !(self.time_is_up)() {

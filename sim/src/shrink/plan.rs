@@ -1,4 +1,4 @@
-//! Leaving out what clients do.
+//! Shrinking passes that remove clients and their operations from the plan.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::history::ClientId;
 use crate::record::RecordedRun;
 use crate::world::Cuts;
 
-/// How often a cut is tried with the faults at other moments.
+/// The number of times a removal is retried with the faults at other positions.
 const MOVES: u32 = 12;
 
 impl Shrinker<'_> {
@@ -24,7 +24,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Leaves out spans of whole transactions, or of steps outside of any.
+    /// Tries to remove ranges of whole transactions and of operations outside transactions.
     pub(super) fn drop_transactions(&mut self) {
         for (client, units) in self.units(true) {
             self.spans(units.len(), |this, from, to| {
@@ -33,7 +33,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Leaves out spans of steps within transactions.
+    /// Tries to remove ranges of single operations, including those within transactions.
     pub(super) fn drop_steps(&mut self) {
         for (client, units) in self.units(false) {
             self.spans(units.len(), |this, from, to| {
@@ -53,9 +53,9 @@ impl Shrinker<'_> {
         self.attempt_moved(candidate, MOVES);
     }
 
-    /// What is left of each producer's steps, in units that may be left out: a transaction from
-    /// its begin to its end as one, or the steps within it one by one. The begin and the end of
-    /// a transaction go together, for no client does one without the other.
+    /// Groups each producer's remaining operations into removable units. If `whole` is set, a
+    /// transaction is one unit; otherwise each operation within it is. The begin and the end of a
+    /// transaction are only removed together, because no client has one without the other.
     fn units(&self, whole: bool) -> Vec<(ClientId, Vec<Vec<u32>>)> {
         let gone = Cuts { clients: self.best.cuts.clients.clone(), ..Cuts::default() };
         let plan = plan_of(&self.best.choices, &gone);

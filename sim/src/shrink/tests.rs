@@ -1,4 +1,4 @@
-//! Shrinking, on a world that is certain to be found at fault.
+//! Tests of shrinking, using the canary's failing run.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -9,11 +9,11 @@ use crate::canary::broken_seed;
 use crate::clients::{Op, parse_op};
 
 fn ops(texts: &[&str]) -> Vec<Op> {
-    texts.iter().map(|text| parse_op(text).expect("an operation")).collect()
+    texts.iter().map(|text| parse_op(text).expect("the operation should parse")).collect()
 }
 
 #[test]
-fn the_begin_and_the_end_of_a_transaction_are_left_out_together() {
+fn begin_and_end_of_transaction_are_removed_together() {
     let ops = ops(&["begin", "send p0", "send p1", "commit", "sleep 5", "begin", "abort"]);
     let ops: Vec<&Op> = ops.iter().collect();
     let none = BTreeSet::new();
@@ -23,7 +23,7 @@ fn the_begin_and_the_end_of_a_transaction_are_left_out_together() {
 }
 
 #[test]
-fn a_shrunk_run_is_smaller_and_found_by_the_same_oracle() {
+fn shrunk_run_is_smaller_and_fails_same_oracle() {
     let (recorded, run) = broken_seed();
     let by = run.failure.as_ref().map(Failure::found_by);
     let tries = Cell::new(0);
@@ -31,34 +31,38 @@ fn a_shrunk_run_is_smaller_and_found_by_the_same_oracle() {
         tries.set(tries.get() + 1);
         tries.get() > 400
     };
-    let shrunk = shrink_until(&recorded, &enough).expect("the canary is found");
+    let shrunk = shrink_until(&recorded, &enough).expect("the canary run should fail");
     assert!(shrunk.run.steps() * 2 < recorded.steps(), "{} steps are left", shrunk.run.steps());
     let again = shrunk.run.run(Trace::quiet());
     assert_eq!(again.failure.as_ref().map(Failure::found_by), by);
 }
 
 #[test]
-fn a_run_without_a_finding_is_not_shrunk() {
+fn passing_run_is_not_shrunk() {
     let (recorded, run) = RecordedRun::of_seed(0);
     assert_eq!(run.failure, None);
     assert!(shrink_until(&recorded, &|| true).is_none());
 }
 
 #[test]
-fn a_run_that_finds_nothing_is_shrunk_to_the_marks_that_it_has_to_hit() {
+fn passing_run_is_shrunk_to_its_required_marks() {
     let (recorded, run) = RecordedRun::of_seed(0);
     let is_hit = |mark: &Mark| run.marks[*mark as usize] > 0;
     let marks = [Mark::CheckpointDone];
-    assert!(marks.iter().all(is_hit), "another seed is needed");
+    assert!(marks.iter().all(is_hit), "seed 0 no longer hits the mark; choose another seed");
     let tries = Cell::new(0);
     let enough = || {
         tries.set(tries.get() + 1);
         tries.get() > 200
     };
-    let shrunk = shrink_to_marks_until(&recorded, &marks, &enough).expect("it hits the mark");
+    let shrunk =
+        shrink_to_marks_until(&recorded, &marks, &enough).expect("the run should hit the mark");
     assert!(shrunk.run.steps() * 2 < recorded.steps(), "{} steps are left", shrunk.run.steps());
     let again = shrunk.run.run(Trace::quiet());
     assert!(again.failure.is_none() && again.marks[Mark::CheckpointDone as usize] > 0);
-    let missed = *Mark::ALL.iter().find(|mark| !is_hit(mark)).expect("no run hits all");
+    let missed = *Mark::ALL
+        .iter()
+        .find(|mark| !is_hit(mark))
+        .expect("the run should miss at least one mark");
     assert!(shrink_to_marks_until(&recorded, &[missed], &|| true).is_none());
 }

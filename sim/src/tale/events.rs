@@ -1,4 +1,4 @@
-//! What clients know and say, in words.
+//! Converts clients' history events to timeline entries.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use super::words::numbered;
 use crate::history::{ClientId, Event, Fetch, Outcome, Txn, deliver};
 use crate::world::names::event_text;
 
-/// What is known of records and transactions, for others to be told of with their names.
+/// Maps records, clients and transactional IDs to transaction numbers, for use in labels.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     txn_of: BTreeMap<u64, Txn>,
-    /// By client: the transaction that it wants to end.
+    /// For each client, the transaction that it is ending.
     ending: BTreeMap<ClientId, Txn>,
-    /// By transactional id, with the number that the history has for it: the last one begun.
+    /// For each transactional ID's number in the history, the last transaction begun.
     begun: BTreeMap<u32, Txn>,
     pub(super) ids: BTreeMap<String, u32>,
 }
@@ -25,7 +25,7 @@ impl Known {
         self.txn_of.get(&app).copied()
     }
 
-    /// The last transaction that was begun under a transactional id.
+    /// Returns the last transaction that was begun with a transactional ID.
     pub(super) fn begun(&self, id: &str) -> Option<Txn> {
         self.begun.get(self.ids.get(id)?).copied()
     }
@@ -35,16 +35,16 @@ impl Known {
     }
 }
 
-/// The verb of an end, for one that is over.
+/// Returns "committed" or "aborted".
 const fn ended(commit: bool) -> &'static str {
     if commit { "committed" } else { "aborted" }
 }
 
 impl Teller {
-    /// A client noted something for the oracles.
+    /// Adds a history event of a client.
     pub(crate) fn event(&mut self, now_us: u64, client: ClientId, event: &Event) {
         let (text, is_minor) = match event {
-            // Its request says so.
+            // Already shown by the request.
             &Event::Sent { app, txn, .. } => {
                 self.known.txn_of.extend(txn.map(|txn| (app, txn)));
                 return;
@@ -54,11 +54,11 @@ impl Teller {
                 return;
             }
             Event::Initialized { .. } => return,
-            // The answer says so.
+            // Already shown by the response.
             Event::SendEnded { outcome: Outcome::Ok, .. } => return,
             &Event::SendEnded { app, outcome, .. } => match outcome {
-                Outcome::Failed => (format!("knows that record {app} was not taken"), false),
-                _ => (format!("does not know whether record {app} was taken"), false),
+                Outcome::Failed => (format!("knows that record {app} was not written"), false),
+                _ => (format!("does not know whether record {app} was written"), false),
             },
             &Event::Begun { txn, id } => {
                 self.known.begun.insert(id, txn);
@@ -70,13 +70,13 @@ impl Teller {
                     Outcome::Failed => {
                         format!("knows that transaction {txn} is not {}", ended(commit))
                     }
-                    Outcome::Maybe => format!("does not know what became of transaction {txn}"),
+                    Outcome::Maybe => format!("does not know the outcome of transaction {txn}"),
                 };
                 (text, false)
             }
             &Event::Decided { txn, commit } => {
                 let verb = if commit { "committed" } else { "aborted" };
-                (format!("its database says that transaction {txn} is to be {verb}"), false)
+                (format!("its database decides that transaction {txn} must be {verb}"), false)
             }
             Event::Fetched(fetch) => {
                 let shows = !deliver(fetch).is_empty() || fetch.is_final;
@@ -97,11 +97,11 @@ impl Teller {
     }
 }
 
-/// What a fetch gave the application.
+/// Describes the records that a fetch delivered to the application.
 fn read(fetch: &Fetch) -> String {
     let shown: Vec<u64> = deliver(fetch).iter().map(|delivered| delivered.app).collect();
     let how = if fetch.committed { "read_committed" } else { "read_uncommitted" };
-    let when = if fetch.is_final { ", at the end" } else { "" };
-    let what = if shown.is_empty() { "no record".to_owned() } else { numbered("record", &shown) };
-    format!("sees {what} in p{} from offset {} on ({how}{when})", fetch.part, fetch.from)
+    let when = if fetch.is_final { ", final read" } else { "" };
+    let what = if shown.is_empty() { "no records".to_owned() } else { numbered("record", &shown) };
+    format!("reads {what} from p{} at fetch offset {} ({how}{when})", fetch.part, fetch.from)
 }

@@ -1,8 +1,8 @@
-//! Tells a run to people, for a page to look at: who says what to whom, what becomes of it, and how far
-//! the partitions are.
+//! Builds the timeline of a run for the HTML page: the messages between clients and brokers, their
+//! outcomes, and the partitions' offsets.
 //!
-//! It hears of the same places in the world as the trace, and is asked for by hand: without a
-//! [`Teller`] none of it costs anything, and with one the run is the same.
+//! The world feeds it at the same points as the trace. It is opt-in: without a [`Teller`] it costs
+//! nothing, and with one the run is unchanged.
 
 mod events;
 mod nodes;
@@ -19,32 +19,33 @@ use self::nodes::Seen;
 use crate::clients::Client;
 use crate::history::{ClientId, Part};
 
-/// What is under way for so long is late. Without a fault it takes a millisecond at most.
+/// A message that is in flight for longer than this is shown as late. Without a fault, delivery
+/// takes at most a millisecond.
 const LATE_US: u64 = 100_000;
 
-/// A message: its connection, its number there, and whether it is an answer.
+/// Identifies a message by its connection, its correlation ID and whether it is a response.
 type Message = (ConnId, u32, bool);
 
-/// Whoever tells a run.
+/// Builds the timeline of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Teller {
     story: Story,
     clients: Vec<LaneId>,
     brokers: Vec<LaneId>,
     messages: BTreeMap<Message, StepId>,
-    /// By sender: what was lost last, and on the way to whom.
+    /// For each sender, the recipient and the label of its last lost message.
     lost: BTreeMap<LaneId, (LaneId, String)>,
-    /// Clients that are dead until they say something.
+    /// The clients that have crashed and have not sent a request since.
     away: BTreeSet<ClientId>,
     known: Known,
     seen: Seen,
 }
 
 impl Teller {
-    /// The world has these clients, of which number 0 looks after it, and so many brokers.
+    /// Creates the swimlanes for the clients, brokers and partitions. Client 0 is the auditor.
     pub(crate) fn begin(&mut self, clients: &[Client], brokers: usize, parts: Part) {
         let roles: Vec<_> = clients.iter().map(Client::role).collect();
-        // The auditor, whose part is the last one, comes last.
+        // The auditor acts last, so its swimlane comes last.
         self.clients = vec![0; roles.len()];
         for (at, role) in roles.iter().enumerate().skip(1).chain(roles.iter().enumerate().take(1)) {
             let is_one = roles.iter().filter(|other| other.name == role.name).count() == 1;
@@ -60,23 +61,23 @@ impl Teller {
         self.seen = Seen::new(&mut self.story, brokers, parts);
     }
 
-    /// The run enters its next part.
+    /// Adds the heading of a new phase of the run.
     pub(crate) fn part(&mut self, now_us: u64, text: &str) {
         self.story.note(now_us, 0, Kind::Part, text);
     }
 
-    /// Something happens to a broker.
+    /// Adds an event to a broker's swimlane.
     pub(crate) fn broker(&mut self, now_us: u64, broker: usize, kind: Kind, text: &str) {
         self.story.note(now_us, self.brokers[broker], kind, text);
     }
 
-    /// A broker does what it does all the time.
+    /// Adds a routine event, marked as minor, to a broker's swimlane.
     pub(crate) fn broker_minor(&mut self, now_us: u64, broker: usize, text: &str) {
         let step = self.story.note(now_us, self.brokers[broker], Kind::Note, text);
         self.story.steps[step].is_minor = true;
     }
 
-    /// Something happens to a client.
+    /// Adds an event to a client's swimlane.
     pub(crate) fn client(&mut self, now_us: u64, client: ClientId, kind: Kind, text: &str) {
         if kind == Kind::Crash {
             self.away.insert(client);
@@ -84,7 +85,7 @@ impl Teller {
         self.story.note(now_us, self.clients[usize::from(client)], kind, text);
     }
 
-    /// A request leaves, to arrive at some time or, if it is lost, never.
+    /// Adds a client's request. `arrives_us` is `None` if the request is lost.
     pub(crate) fn asks(
         &mut self,
         now_us: u64,
@@ -95,14 +96,14 @@ impl Teller {
         arrives_us: Option<u64>,
     ) {
         if self.away.remove(&client) {
-            self.client(now_us, client, Kind::Ready, "is back");
+            self.client(now_us, client, Kind::Ready, "has restarted");
         }
         let from = self.clients[usize::from(client)];
         let said = words::of_request(request, &self.known, client);
         self.leaves(now_us, (conn, corr, false), (from, self.brokers[broker]), said, arrives_us);
     }
 
-    /// An answer leaves.
+    /// Adds a response to a client.
     pub(crate) fn answers(
         &mut self,
         now_us: u64,
@@ -116,7 +117,7 @@ impl Teller {
         self.leaves(now_us, (conn, corr, true), way, said, arrives_us);
     }
 
-    /// A broker asks another one.
+    /// Adds a request between brokers.
     pub(crate) fn broker_asks(
         &mut self,
         now_us: u64,
@@ -126,12 +127,12 @@ impl Teller {
         arrives_us: Option<u64>,
     ) {
         let way = (self.brokers[from], self.brokers[to]);
-        // Nobody among the clients: it says nothing of theirs.
+        // Pass an ID that no client has, so that no client's transaction is looked up.
         let said = words::of_request(request, &self.known, ClientId::MAX);
         self.leaves(now_us, (conn, 0, false), way, said, arrives_us);
     }
 
-    /// A broker answers another one.
+    /// Adds a response between brokers.
     pub(crate) fn broker_answers(
         &mut self,
         now_us: u64,
@@ -166,7 +167,7 @@ impl Teller {
         }
     }
 
-    /// A message is there; it may have been held up by a pause.
+    /// Sets the arrival time of a message, which a pause may have delayed.
     pub(crate) fn arrives(&mut self, now_us: u64, message: Message) {
         let Some(&step) = self.messages.get(&message) else { return };
         if now_us > self.story.steps[step].at_us + LATE_US {
@@ -176,8 +177,8 @@ impl Teller {
         }
     }
 
-    /// A message never arrives. When its sender says the same again and again to somebody who is not
-    /// there, the first time tells all.
+    /// Marks a message as lost. If the sender repeats it to the same unreachable recipient, the
+    /// repeats are marked as minor.
     pub(crate) fn loses(&mut self, message: Message) {
         let Some(&at) = self.messages.get(&message) else { return };
         let step = &mut self.story.steps[at];
@@ -188,7 +189,7 @@ impl Teller {
         self.story.steps[at].is_minor |= is_again;
     }
 
-    /// The story, when the run is over.
+    /// Returns the finished timeline.
     #[must_use]
     pub fn end(self) -> Story {
         self.story

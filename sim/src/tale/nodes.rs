@@ -1,4 +1,4 @@
-//! What goes on inside the brokers: transactions that are decided, partitions that grow.
+//! Adds broker state to the timeline: transaction state changes and partition offsets.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::Teller;
 use crate::clients::{SIDE_TOPIC, TOPIC};
 use crate::history::{Part, Txn};
 
-/// What a partition was when it was looked at last.
+/// The last observed state of a partition.
 #[derive(Clone, Debug, Default)]
 struct Looked {
     lane: LaneId,
@@ -19,31 +19,31 @@ struct Looked {
     last_stable: i64,
     end: i64,
     high_watermark: i64,
-    /// By producer id, where its transaction begins.
+    /// The first offset of each open transaction, by producer ID.
     open: BTreeMap<i64, i64>,
 }
 
-/// What the brokers were when they were looked at last.
+/// The last observed state of the brokers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
-    /// By broker.
+    /// The swimlane of each broker's transaction coordinator.
     coordinators: Vec<LaneId>,
-    /// By broker: the life it was seen in.
+    /// The last observed incarnation of each broker.
     lives: Vec<u32>,
-    /// By broker and transactional id.
+    /// The transaction states, by broker and transactional ID.
     states: BTreeMap<(usize, String), TxnState>,
-    /// By transactional id: the number of the transaction that its state is about.
+    /// For each transactional ID, the number of the transaction that its state refers to.
     numbers: BTreeMap<String, Txn>,
-    /// By producer id: who coordinates its transactions, and under which transactional id.
+    /// For each producer ID, its coordinator's swimlane and its transactional ID.
     owners: BTreeMap<i64, (LaneId, String)>,
-    /// By topic and number.
+    /// The partitions, by topic and index.
     partitions: BTreeMap<(String, i32), Looked>,
 }
 
 impl Seen {
     pub(super) fn new(story: &mut Story, brokers: usize, parts: Part) -> Self {
         let name = |at| if brokers == 1 { "txn".to_owned() } else { format!("txn b{at}") };
-        let about = "decides transactions: the transaction coordinator of b";
+        let about = "the transaction coordinator of b";
         let lanes = (0..brokers)
             .map(|at| story.lane(LaneKind::Coordinator, name(at), &format!("{about}{at}")));
         let mut seen =
@@ -56,7 +56,7 @@ impl Seen {
 
     fn add(&mut self, story: &mut Story, topic: &str, number: i32) {
         let name = if topic == TOPIC { format!("p{number}") } else { format!("offsets {number}") };
-        let about = format!("partition {number} of the topic {topic}");
+        let about = format!("partition {number} of topic {topic}");
         let lane = story.lane(LaneKind::Partition, name, &about);
         let looked = Looked { lane, leader_epoch: -1, last_stable: -1, ..Looked::default() };
         self.partitions.insert((topic.to_owned(), number), looked);
@@ -64,7 +64,7 @@ impl Seen {
 }
 
 impl Seen {
-    /// What the transaction at hand of a transactional id is called.
+    /// Returns the label of the current transaction of a transactional ID.
     fn transaction_of(&self, id: &str) -> String {
         let number = self.numbers.get(id);
         number
@@ -72,7 +72,7 @@ impl Seen {
     }
 }
 
-/// What a state means; nothing for those that its client's own steps tell of.
+/// Returns the label of a state, or `None` if the client's own entries already show it.
 const fn meaning(state: TxnState) -> Option<&'static str> {
     match state {
         TxnState::Ongoing => Some("is open"),
@@ -85,7 +85,7 @@ const fn meaning(state: TxnState) -> Option<&'static str> {
 }
 
 impl Teller {
-    /// Looks at a broker after something that it did.
+    /// Observes a broker's state after it has handled an input.
     pub(crate) fn look(
         &mut self,
         now_us: u64,
@@ -96,13 +96,13 @@ impl Teller {
         if !view.is_serving() {
             return;
         }
-        // What it read when it started was so before.
+        // State that was loaded at startup is not a change.
         let is_new = core::mem::replace(&mut self.seen.lives[broker], life) != life;
         for partition in view.partitions() {
             self.look_at_partition(now_us, partition, is_new);
         }
         let lane = self.seen.coordinators[broker];
-        // While one loads it says nothing.
+        // The listing fails while the coordinator is loading.
         let Ok(listing) = view.txn().list(wall_ms, &ListFilters::default()) else { return };
         for txn in listing.transactions {
             let id = txn.transactional_id.to_string();
@@ -133,14 +133,14 @@ impl Teller {
             .map(|producer| (producer.producer_id, producer.current_txn_start_offset))
             .collect();
         if !self.seen.partitions.contains_key(&key) {
-            // Others than the clients' own matter as soon as a transaction is in them.
+            // A partition of an internal topic is shown once it has an open transaction.
             if topic == SIDE_TOPIC || (topic != TOPIC && open.is_empty()) {
                 return;
             }
             self.seen.add(&mut self.story, topic, number);
         }
         let Some(looked) = self.seen.partitions.get_mut(&key) else { return };
-        // One that is replaced and has not heard of it says what was.
+        // Ignore the stale state of a deposed leader that has not been notified yet.
         if partition.leader_epoch() < looked.leader_epoch {
             return;
         }
@@ -153,8 +153,10 @@ impl Teller {
         let high_watermark =
             core::mem::replace(&mut looked.high_watermark, partition.high_watermark());
         if end < high_watermark {
-            let text =
-                format!("ends at offset {end}, and ended at {high_watermark}: records are gone");
+            let text = format!(
+                "log end offset {end} is below the earlier high watermark {high_watermark}: \
+                     records were lost"
+            );
             self.story.note(now_us, lane, Kind::Fault, text);
         }
         let before = core::mem::replace(&mut looked.open, open.clone());
@@ -168,10 +170,11 @@ impl Teller {
                 partition.aborted_in(first, end).iter().any(|txn| txn.producer_id == pid);
             let verb = if is_aborted { "aborted" } else { "committed" };
             let Some((from, id)) = self.seen.owners.get(&pid) else { continue };
-            let text = format!("{} is {verb} here", self.seen.transaction_of(id));
+            let text = format!("{} is {verb} in this partition", self.seen.transaction_of(id));
             let step = self.story.send(now_us, *from, lane, Kind::Marker, text);
-            self.story.steps[step].detail =
-                format!("A marker ends what producer {pid} wrote from offset {first} on.");
+            self.story.steps[step].detail = format!(
+                "The marker ends the transaction that producer {pid} began at offset {first}."
+            );
             self.story.arrive(step, now_us);
         }
     }

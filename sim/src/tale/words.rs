@@ -1,4 +1,4 @@
-//! Requests and answers in words.
+//! Timeline labels for requests and responses.
 
 use verdict_core::batch::{CheckedBatch, Screened};
 use verdict_core::error::ErrorCode;
@@ -10,7 +10,7 @@ use crate::clients::code_of;
 use crate::history::{ClientId, parse_batches};
 use crate::world::names::{answer_text, api_name, request_text};
 
-/// What is said of a message.
+/// The label of a message.
 pub(crate) struct Said {
     pub(super) kind: Kind,
     pub(super) text: String,
@@ -18,7 +18,7 @@ pub(crate) struct Said {
     pub(super) is_minor: bool,
 }
 
-/// What clients and brokers ask all the time, and what changes nothing.
+/// Returns whether an API is routine traffic, which the timeline marks as minor.
 fn is_minor(api: &str) -> bool {
     matches!(
         api,
@@ -40,7 +40,7 @@ fn is_minor(api: &str) -> bool {
     )
 }
 
-/// Names with their numbers, as findings use them.
+/// Formats numbered names, such as `record 1, record 2`, as violation messages do.
 pub(super) fn numbered(name: &str, numbers: &[u64]) -> String {
     let all: Vec<String> = numbers.iter().map(|number| format!("{name} {number}")).collect();
     all.join(", ")
@@ -57,14 +57,14 @@ pub(crate) fn of_request(request: &Request, known: &Known, client: ClientId) -> 
                 .map_or_else(|| verb.to_owned(), |txn| format!("{verb} transaction {txn}"))
         }
         Request::InitProducerId(init) if init.producer_id >= 0 => {
-            format!("a new epoch for producer {}", init.producer_id)
+            format!("bump the epoch of producer {}", init.producer_id)
         }
-        Request::InitProducerId(_) => "which producer am I?".to_owned(),
-        Request::TxnOffsetCommit(_) => "offsets with the transaction".to_owned(),
+        Request::InitProducerId(_) => "get a producer ID and epoch".to_owned(),
+        Request::TxnOffsetCommit(_) => "commit offsets in the transaction".to_owned(),
         Request::WriteTxnMarkers(write) => {
             let ends = write.markers.iter().map(|marker| {
                 let verb = if marker.transaction_result { "commit" } else { "abort" };
-                format!("{verb} what producer {} wrote", marker.producer_id)
+                format!("{verb} marker for producer {}", marker.producer_id)
             });
             ends.collect::<Vec<_>>().join(", ")
         }
@@ -95,7 +95,7 @@ fn apps_of(batch: &CheckedBatch) -> Vec<u64> {
 pub(crate) fn of_answer(api: &str, response: &Response) -> Said {
     let code = code_of(response);
     if code != 0 {
-        let text = format!("{api}: no, {}", code_name(code));
+        let text = format!("{api}: error {}", code_name(code));
         return Said {
             kind: Kind::Refused,
             text,
@@ -105,16 +105,13 @@ pub(crate) fn of_answer(api: &str, response: &Response) -> Said {
     }
     let about = match response {
         Response::InitProducerId(data) => {
-            format!("you are producer {}, epoch {}", data.producer_id, data.producer_epoch)
+            format!("producer {}, epoch {}", data.producer_id, data.producer_epoch)
         }
         Response::EndTxn(data) if data.producer_id >= 0 => {
-            format!(
-                "yes, and go on as producer {}, epoch {}",
-                data.producer_id, data.producer_epoch
-            )
+            format!("ok, continue as producer {}, epoch {}", data.producer_id, data.producer_epoch)
         }
-        Response::Produce(_) => format!("taken at{}", answer_text(response)),
-        _ => "yes".to_owned(),
+        Response::Produce(_) => format!("appended at{}", answer_text(response)),
+        _ => "ok".to_owned(),
     };
     let detail = answer_text(response).trim_start().to_owned();
     Said { kind: Kind::Answer, text: format!("{api}: {about}"), detail, is_minor: is_minor(api) }

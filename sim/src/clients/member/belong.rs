@@ -1,4 +1,4 @@
-//! Being a member: what the two protocols have in common.
+//! Group membership logic that the classic and consumer protocols share.
 
 use verdict_core::wire::Response;
 
@@ -8,7 +8,7 @@ use crate::clients::session::Call;
 use crate::history::{Event, GroupProtocol, Part};
 use crate::world::Env;
 
-/// What a call to the coordinator was for.
+/// The purpose of a request to the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ask {
     Classic(classic::Ask),
@@ -19,11 +19,12 @@ pub(super) const UNKNOWN_MEMBER_ID: i16 = 25;
 pub(super) const GROUP_MAX_SIZE_REACHED: i16 = 81;
 pub(super) const FENCED_INSTANCE_ID: i16 = 82;
 
-/// Numbers of dynamic members in the history: above all instance ids, apart for every client.
+/// The size of each client's range of history numbers for dynamic members. The ranges are disjoint
+/// and lie above all instance IDs.
 const OWNERS_OF_A_CLIENT: u32 = 10_000;
 
 impl Member {
-    /// Does what is due towards the coordinator.
+    /// Sends the next request to the coordinator, if one is due.
     pub(super) fn belong(&mut self, env: &mut Env) {
         if !self.coordinator.is_idle() || self.done || env.now_us < self.asleep_until_us {
             return;
@@ -43,7 +44,7 @@ impl Member {
         }
     }
 
-    /// The coordinator never answered.
+    /// Handles a request to the coordinator that got no response.
     pub(super) fn unanswered(&mut self, env: &mut Env, call: &Call<Ask>) {
         env.say(self.client, || format!("gives up on {:?}", call.kind));
         match call.kind {
@@ -52,7 +53,7 @@ impl Member {
         }
     }
 
-    /// The coordinator's answer.
+    /// Handles a response from the coordinator.
     pub(super) fn told(
         &mut self,
         env: &mut Env,
@@ -69,7 +70,8 @@ impl Member {
         }
     }
 
-    /// The process is gone: its calls with it, its member id unless it is a static one.
+    /// Abandons the requests to the coordinator and clears the member ID, as when the process
+    /// exits. A static member keeps its instance ID.
     pub(super) fn drop_membership(&mut self, env: &mut Env) {
         self.coordinator.abandon(env);
         self.begin_as_new();
@@ -82,7 +84,8 @@ impl Member {
         self.lose_assignment();
     }
 
-    /// It left; the next process comes after a while, and may speak the other protocol.
+    /// Completes a leave. The member restarts after a random delay, possibly with the other
+    /// protocol.
     pub(super) fn has_left(&mut self, env: &mut Env) {
         self.begin_as_new();
         self.maybe_switch(env);
@@ -90,7 +93,8 @@ impl Member {
         self.sleep(env, away_ms);
     }
 
-    /// The next process is of another release, in groups that go from one protocol to the other.
+    /// Randomly switches to the other protocol, as an upgrade or downgrade of the client would, if
+    /// the plan allows it.
     pub(super) fn maybe_switch(&mut self, env: &mut Env) {
         if self.plan.switches && env.choices.of(self.client).below(Label::ClientKind, 3) == 2 {
             self.protocol = match self.protocol {
@@ -100,30 +104,31 @@ impl Member {
         }
     }
 
-    /// What is under way may end, under the generation it was begun in; nothing new is begun.
+    /// Clears the assignment. A transaction in progress may still finish with its original
+    /// generation, but no new one starts.
     pub(super) fn lose_assignment(&mut self) {
         self.parts.clear();
         self.positions.clear();
         self.drained.clear();
     }
 
-    /// It reads this partition from here on; what was asked before does not count.
+    /// Adds a partition to the assignment. Responses to earlier requests for it are ignored.
     pub(super) fn begin_part(&mut self, part: Part) {
         self.assignment += 1;
         self.parts.insert(part, self.assignment);
     }
 
-    /// Whether the partition is its own still, or again, under that number.
+    /// Returns whether the partition is currently assigned under the given assignment number.
     pub(super) fn has(&self, part: Part, assignment: u64) -> bool {
         self.parts.get(&part) == Some(&assignment)
     }
 
-    /// Whether every partition it is to read is its own.
+    /// Returns whether all input partitions are assigned to this member.
     pub(super) fn has_all(&self) -> bool {
         (0..self.plan.inputs).all(|part: Part| self.parts.contains_key(&part))
     }
 
-    /// The coordinator calls it so.
+    /// Stores the member ID that the coordinator returned.
     pub(super) fn named(&mut self, member: &str) {
         if self.owner_of != member {
             member.clone_into(&mut self.owner_of);
@@ -133,7 +138,8 @@ impl Member {
         member.clone_into(&mut self.membership.member);
     }
 
-    /// It is about to tell the coordinator that it has nothing but what is in `parts`.
+    /// Records in the history that the member is about to release all partitions except those in
+    /// `parts`.
     pub(super) fn let_go(&self, env: &mut Env) {
         let owner = if self.owner == 0 { self.plan.instance.unwrap_or(0) } else { self.owner };
         let event = Event::LetGo {
@@ -145,7 +151,8 @@ impl Member {
         env.note(self.client, event);
     }
 
-    /// The coordinator's answer says that it has these partitions, and it is a member until then.
+    /// Records in the history that the coordinator assigned these partitions, and that the
+    /// membership is valid until at least `until_us`.
     pub(super) fn holds(&self, env: &mut Env, parts: Vec<Part>, asked_us: u64, until_us: u64) {
         let event = Event::Held {
             group: self.plan.group,

@@ -1,5 +1,5 @@
-//! Being a member by the classic protocol: join, sync, heartbeat, leave. It lets go of everything
-//! before it joins again, as an eager assignor wants it.
+//! Membership with the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. The member
+//! revokes all partitions before it rejoins, as with an eager assignor.
 
 use verdict_core::wire::{Request, Response};
 
@@ -11,7 +11,7 @@ use crate::clients::session::Call;
 use crate::history::Event;
 use crate::world::Env;
 
-/// What a call to the coordinator was for.
+/// The purpose of a request to the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ask {
     Join,
@@ -35,7 +35,7 @@ impl Member {
             Stage::Member if self.healed => self.beat(env),
             Stage::Member => match env.choices.of(self.client).below(Label::Operation, 40) {
                 36 => self.leave(env),
-                // It subscribes to something else, or, with what it has, is not sure any more.
+                // Rejoin with a changed subscription (37) or an unchanged one (38).
                 37 => {
                     self.variant += 1;
                     self.lose_assignment();
@@ -45,7 +45,7 @@ impl Member {
                     self.lose_assignment();
                     self.join(env);
                 }
-                // It is busy for longer than its session, as one that collects garbage.
+                // Stall for longer than the session timeout, as in a long GC pause.
                 39 => {
                     let ms = u64::try_from(self.plan.timeouts.session_ms).unwrap_or(0);
                     self.sleep(env, ms + 300);
@@ -109,8 +109,8 @@ impl Member {
                 self.begin_as_new();
                 self.sleep(env, 700);
             }
-            // A rebalance that a second Join of ours began, a protocol that others do not know, a
-            // group of the other protocol, a log that could not be written.
+            // Other causes: a rebalance started by this member's second JoinGroup, a protocol that
+            // the other members do not support, a group of the other type, or a failed log write.
             _ => {
                 self.lose_assignment();
                 self.sleep(env, 100);
@@ -119,7 +119,8 @@ impl Member {
         self.stage = Stage::Out;
     }
 
-    /// It was given an id and is to come again with it, which it does, unless it dies.
+    /// Handles MEMBER_ID_REQUIRED. The member rejoins with the assigned ID, unless it crashes
+    /// first.
     fn was_given_an_id(&mut self, env: &mut Env, response: &Response) {
         let Response::JoinGroup(data) = response else { return };
         data.member_id.as_str().clone_into(&mut self.membership.member);
@@ -134,7 +135,7 @@ impl Member {
         self.membership.generation = data.generation_id;
         self.stage = Stage::Joined;
         if !self.healed && env.choices.of(self.client).below(Label::Operation, 24) == 23 {
-            // The others wait for it until they do not any more.
+            // Crash before SyncGroup, so that the other members wait until a timeout expires.
             return self.die(env);
         }
         let leads = data.leader.as_str() == data.member_id.as_str() && !data.skip_assignment;
@@ -159,8 +160,8 @@ impl Member {
             asked_us,
         };
         env.note(self.client, event);
-        // Nothing says until when: a Sync of a stable group does not begin the session anew, and
-        // while the coordinator loads it says to every heartbeat that all is well.
+        // No expiry time can be derived. SyncGroup in a stable group does not reset the session
+        // timeout, and a loading coordinator returns success for every heartbeat.
         self.holds(env, parts, asked_us, asked_us);
         self.next_beat_us = env.now_us + 100_000;
         env.wake(self.client, self.next_beat_us);

@@ -1,9 +1,10 @@
-//! Being a member by the consumer protocol (KIP-848): one heartbeat for everything.
+//! Membership with the consumer protocol (KIP-848), which uses ConsumerGroupHeartbeat for
+//! everything.
 //!
-//! As the Java client does: it joins in epoch 0; it lets go of what is taken from it before it
-//! takes what it is given, and then says what it has; after a heartbeat that nobody answered it
-//! says everything anew. A member that lost its membership comes again under its id; a process
-//! that died under another one.
+//! The member follows the Java client. It joins with epoch 0. It revokes partitions before it takes
+//! new ones, and then reports the partitions that it owns. After a heartbeat without a response it
+//! sends all fields again. A member that lost its membership rejoins with the same member ID, and a
+//! restarted process uses a new one.
 
 use verdict_core::wire::{Request, Response};
 
@@ -14,7 +15,7 @@ use crate::choices::{Choices, Label};
 use crate::history::Part;
 use crate::world::Env;
 
-/// What a call to the coordinator was for.
+/// The purpose of a request to the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ask {
     Join,
@@ -29,41 +30,42 @@ const UNSUPPORTED_ASSIGNOR: i16 = 112;
 const GROUP_ID_NOT_FOUND: i16 = 69;
 const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
-/// What a member knows that speaks the consumer protocol.
+/// A member's state for the consumer protocol.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Beats {
-    /// Member ids that its processes have made.
+    /// The number of member IDs generated so far.
     ids: u32,
     interval_us: u64,
-    /// Which of the subscriptions, and which of the assignors.
+    /// The indexes of the current subscription and assignor.
     subscription: u32,
     assignor: u32,
-    /// It has asked for other topics since it was last told to keep what it has.
+    /// Whether the member has subscribed to other topics since the last response that revoked
+    /// nothing.
     strays: bool,
-    /// What the coordinator wants it to have.
+    /// The target assignment from the coordinator.
     target: Partitions,
-    /// What it has and has not told that it let go of.
+    /// The partitions that the member owns and has not reported as revoked.
     owned: Partitions,
-    /// What it has is news to the coordinator.
+    /// Whether `owned` has changed since it was last reported.
     owned_is_news: bool,
-    /// The next heartbeat says everything.
+    /// Whether the next heartbeat sends all fields.
     says_all: bool,
-    /// It is letting go of what is not in `target`.
+    /// The pending revocation of the partitions that are not in `target`.
     letting_go: Option<LettingGo>,
-    /// When it asked for the last answer that took nothing from it.
+    /// The send time of the last request whose response revoked nothing.
     calm_us: u64,
 }
 
-/// How it lets go.
+/// A pending revocation.
 #[derive(Clone, Copy, Debug)]
 struct LettingGo {
     at_us: u64,
-    /// Not before the transaction over such a partition is over.
+    /// Whether to wait for the end of a transaction that reads a revoked partition.
     patient: bool,
 }
 
 impl Beats {
-    /// The process is gone.
+    /// Resets the state when the process exits.
     pub(super) fn forget(&mut self) {
         self.lose();
         (self.subscription, self.assignor, self.strays) = (0, 0, false);
@@ -76,7 +78,8 @@ impl Beats {
         (self.owned_is_news, self.says_all) = (false, false);
     }
 
-    /// Faults are over: it wants the one topic.
+    /// Subscribes to the main topic only and stops delaying a revocation. Called when fault
+    /// injection ends.
     pub(super) fn calm_down(&mut self) {
         (self.subscription, self.assignor, self.says_all) = (0, 0, true);
         if let Some(letting_go) = &mut self.letting_go {
@@ -102,9 +105,10 @@ impl Member {
             return env.wake(self.client, sends_from_us);
         }
         if self.stage != Stage::Member {
-            // Epochs do not move when a static member is replaced, and begin again when a group that
-            // was empty has gone: one that comes back under its id may be given the epoch it had, and
-            // its old transaction would be let in. Clients come back from within their poll.
+            // Finish the open transaction before rejoining, as a real client does because it
+            // rejoins inside `poll`. Epochs do not change when a static member is replaced, and
+            // they restart when an empty group is deleted. A member that rejoins with the same ID
+            // could thus get its old epoch, and its old transaction would be accepted.
             if self.turn.is_some() {
                 return;
             }
@@ -139,9 +143,9 @@ impl Member {
             }
             34 | 35 => self.beats.says_all = true,
             36 => return self.leave(env),
-            // It begins anew as it was.
+            // Rejoin with the same member ID.
             37 => return self.lose_membership(env),
-            // It is busy for longer than its session, as one that collects garbage.
+            // Stall for longer than the session timeout, as in a long GC pause.
             38 | 39 => {
                 let ms = u64::try_from(self.plan.consumer_session_ms).unwrap_or(0);
                 return self.sleep(env, ms + 300);
@@ -195,7 +199,7 @@ impl Member {
         self.ask_consumer(env, Ask::Leave, request);
     }
 
-    /// It is tried once: the next one says everything.
+    /// Sends a request without retries. After a failure the next heartbeat sends all fields.
     fn ask_consumer(&mut self, env: &mut Env, ask: Ask, request: Request) {
         let version = self.plan.heartbeat_version;
         self.coordinator.call_within(env, belong::Ask::Consumer(ask), (version, request), 0);
@@ -227,7 +231,8 @@ impl Member {
                     self.sleep(env, 150);
                 }
             }
-            // The group speaks the other protocol: fatal to the Java client.
+            // Fatal in the Java client. GROUP_ID_NOT_FOUND means that the group uses the other
+            // protocol.
             (_, FENCED_INSTANCE_ID | GROUP_ID_NOT_FOUND) => self.die(env),
             (Ask::Join, UNRELEASED_INSTANCE_ID) => self.sleep(env, 200),
             (_, UNSUPPORTED_ASSIGNOR) => (self.beats.assignor, self.beats.says_all) = (0, true),
@@ -236,7 +241,8 @@ impl Member {
             }
             (Ask::Join, GROUP_MAX_SIZE_REACHED) => self.sleep(env, 700),
             (Ask::Join, _) => self.sleep(env, 60),
-            // The coordinator is elsewhere or loads, or could not write: it goes on as it was.
+            // The coordinator has moved, is loading or failed to write. Keep the current assignment
+            // and retry.
             (Ask::Beat, _) => {
                 self.beats.says_all = true;
                 self.next_beat_us = env.now_us + 60_000;
@@ -245,7 +251,7 @@ impl Member {
         }
     }
 
-    /// It is no member any more, and comes again under its id.
+    /// Drops the membership and the assignment. The member then rejoins with the same ID.
     fn lose_membership(&mut self, env: &mut Env) {
         self.stage = Stage::Out;
         self.beats.lose();
@@ -284,8 +290,9 @@ impl Member {
         env.wake(self.client, self.next_beat_us);
     }
 
-    /// When the coordinator may have given up on it at the earliest: its session began when it
-    /// asked, and its time to let go with the first question after the last calm answer.
+    /// Records the owned partitions and the earliest time at which the coordinator may remove the
+    /// member. The session timeout starts no earlier than this request was sent, and the rebalance
+    /// timeout no earlier than the last request whose response revoked nothing.
     fn tell_what_it_holds(&self, env: &mut Env, asked_us: u64) {
         let us = |ms: i32| u64::try_from(ms).unwrap_or(0) * 1_000;
         let session_over_us = asked_us + us(self.plan.consumer_session_ms);
@@ -312,16 +319,17 @@ impl Member {
             if self.healed { 0 } else { env.choices.of(self.client).below(Label::Decision, 4) };
         let late_ms = if how == 3 { self.plan.timeouts.rebalance_ms + 300 } else { 0 };
         let at_us = env.now_us + u64::try_from(late_ms).unwrap_or(0) * 1_000;
-        // What a member gives up itself, by asking for other topics, is taken from it within its
-        // epoch, which moves with the group's next assignment, and that may be put off. Until then
-        // nothing tells its old transaction from a new one, in Apache Kafka neither, and others may
-        // have the partition. A client asks for other topics between transactions.
+        // Partitions that a member gives up by changing its subscription are revoked within its
+        // current epoch. The epoch changes only with the group's next assignment, which may be
+        // delayed. Until then the coordinator (also in Apache Kafka) cannot distinguish the old
+        // transaction from a new one, while another member may own the partition. A real client
+        // changes its subscription between transactions, so wait for the transaction to end.
         let patient = how < 2 || self.beats.strays;
         self.beats.letting_go = Some(LettingGo { at_us, patient });
         env.wake(self.client, at_us);
     }
 
-    /// What is taken from it is no longer in use: it takes what it is given instead.
+    /// Completes the pending revocation if it is due, and takes the target assignment.
     fn maybe_let_go(&mut self, env: &Env) {
         let Some(letting_go) = self.beats.letting_go else { return };
         let in_use = self.part_of_turn().is_some_and(|part| {

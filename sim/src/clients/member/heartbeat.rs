@@ -1,4 +1,4 @@
-//! What members of consumer groups ask (KIP-848), and what they read from the answers.
+//! Builds the requests of consumer group members (KIP-848) and extracts values from the responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,18 @@ use crate::clients::requests::{offset_fetch_of, text};
 use crate::clients::{SIDE_TOPIC, TOPIC, metadata};
 use crate::history::Part;
 
-/// Partitions by the ids of their topics.
+/// Partitions by topic ID.
 pub(super) type Partitions = BTreeMap<TopicId, BTreeSet<i32>>;
 
-/// What a member wants to read.
+/// A member's subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Subscription {
     topics: Option<&'static [&'static str]>,
     regex: Option<&'static str>,
 }
 
-/// The one of old, and all that a member changes to; from version 1 on also by patterns. The last
-/// pattern is none.
+/// The default subscription, followed by those that a member may switch to. Regular expressions
+/// need version 1. The last one is invalid.
 const SUBSCRIPTIONS: [Subscription; 8] = [
     Subscription { topics: Some(&[TOPIC]), regex: None },
     Subscription { topics: Some(&[TOPIC, SIDE_TOPIC]), regex: None },
@@ -35,31 +35,32 @@ const SUBSCRIPTIONS: [Subscription; 8] = [
 ];
 
 impl Subscription {
-    /// How many there are in a version of the heartbeat.
+    /// Returns the number of subscriptions available in a version of ConsumerGroupHeartbeat.
     pub(super) const fn count(version: i16) -> u32 {
         if version >= 1 { SUBSCRIPTIONS.len() as u32 } else { 3 }
     }
 
-    /// The nth; 0 is the topic that is to be read.
+    /// Returns the nth subscription. Subscription 0 is the main topic only.
     pub(super) fn nth(nth: u32) -> Self {
         SUBSCRIPTIONS.get(nth as usize).copied().unwrap_or(SUBSCRIPTIONS[0])
     }
 }
 
-/// Assignors to prefer: the broker's choice, its two, and one that it does not have.
+/// The server assignors to request: the broker's default, its two assignors, and an unsupported
+/// one.
 pub(super) const ASSIGNORS: [Option<&str>; 4] = [None, Some("range"), Some("uniform"), Some("no")];
 
-/// What a heartbeat says beside who it is from; `None` for what has not changed.
+/// The optional fields of a heartbeat. `None` means unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Says<'a> {
-    /// Rebalance timeout in ms, subscription, rack, assignor.
+    /// The rebalance timeout in milliseconds, the subscription, the rack and the assignor.
     pub(super) about: Option<(i32, Subscription, Option<&'static str>, Option<&'static str>)>,
     pub(super) owned: Option<&'a Partitions>,
 }
 
-/// Epoch to leave with.
+/// The member epoch for leaving the group.
 pub(super) const LEAVES: i32 = -1;
-/// Epoch to leave with as a static member that will be back.
+/// The member epoch with which a static member leaves temporarily.
 pub(super) const WILL_BE_BACK: i32 = -2;
 
 pub(super) fn heartbeat(of: &Membership, epoch: i32, version: i16, says: Says<'_>) -> Request {
@@ -95,7 +96,7 @@ pub(super) fn heartbeat(of: &Membership, epoch: i32, version: i16, says: Says<'_
     Request::ConsumerGroupHeartbeat(data)
 }
 
-/// The assignment in an answer, when it says one.
+/// Returns the assignment in a response, if there is one.
 pub(super) fn assignment(data: &k::ConsumerGroupHeartbeatResponseData) -> Option<Partitions> {
     let assignment = data.assignment.as_ref()?;
     let topics = assignment.topic_partitions.iter();
@@ -111,7 +112,7 @@ pub(super) fn describe(group: &str) -> Request {
     })
 }
 
-/// The group's offset of a partition, asked for as the member that it is.
+/// Builds an OffsetFetch request that includes the member ID and epoch.
 pub(super) fn offset_fetch(of: &Membership, part: Part) -> Request {
     let mut request = offset_fetch_of(TOPIC, &of.group, part, true);
     if let Request::OffsetFetch(data) = &mut request {
@@ -123,12 +124,12 @@ pub(super) fn offset_fetch(of: &Membership, part: Part) -> Request {
     request
 }
 
-/// Asks for the id of the topic.
+/// Builds a Metadata request to look up the ID of the main topic.
 pub(super) fn topic_metadata() -> Request {
     metadata(TOPIC)
 }
 
-/// The id of the topic, when it is there.
+/// Returns the topic ID from a Metadata response, if the topic exists.
 pub(super) fn topic_id(response: &Response) -> Option<TopicId> {
     let Response::Metadata(data) = response else { return None };
     let topic = data.topics.first().filter(|topic| topic.error_code == 0)?;

@@ -1,11 +1,15 @@
-//! A consumer that is a member of a group, and transforms: it reads its partitions committed,
-//! writes a record for each, and commits how far it read in the same transaction.
+//! A group member that runs a consume-transform-produce loop. It reads its partitions with
+//! `read_committed`, produces one record for each input record, and commits its offsets in the same
+//! transaction.
 //!
-//! Two connections, as the Java client has: one to the group's coordinator ([`belong`]), by the
-//! [`classic`] or the [`consumer`] protocol, and one for the rest ([`work`]). What was fetched in a
-//! generation (or member epoch) is committed under it, so a member that slept through a rebalance
-//! is refused (KIP-447). It dies and comes back, maybe with the other protocol, leaves, sleeps past
-//! its session, joins and never syncs, lets go late; a static one comes back under its instance id.
+//! Like the Java client it has two connections: one to the group coordinator ([`belong`]), using
+//! the [`classic`] or the [`consumer`] protocol, and one for everything else ([`work`]). Offsets
+//! are committed with the generation (or member epoch) in which the records were fetched, so a
+//! member that missed a rebalance is rejected (KIP-447).
+//!
+//! A member may crash and restart (possibly with the other protocol), leave, stall past its session
+//! timeout, join without syncing, or revoke partitions late. A static member restarts with the same
+//! instance ID.
 
 mod belong;
 mod classic;
@@ -35,55 +39,56 @@ use crate::choices::{Choices, Label};
 use crate::history::{ClientId, GroupProtocol, Part};
 use crate::world::Env;
 
-/// What a member is told to be.
+/// The configuration of a simulated group member.
 #[derive(Clone, Debug)]
 pub struct MemberPlan {
     /// The group's number.
     pub group: u16,
-    /// It reads the partitions from 0 up to this.
+    /// The number of input partitions, starting at partition 0.
     pub inputs: Part,
-    /// It writes to so many partitions, from this one on.
+    /// The first output partition and the number of output partitions.
     pub outputs: (Part, Part),
-    /// Classic or version 2.
+    /// The kind of producer: classic or version 2.
     pub kind: ProducerKind,
-    /// Its transactional id and the id's number in the history.
+    /// The transactional ID and its number in the history.
     pub id: (String, u32),
-    /// The transaction's timeout, in ms.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
-    /// The number of its instance id, of a static member.
+    /// The number in the instance ID, for a static member.
     pub instance: Option<u32>,
-    /// The protocol that its first process speaks.
+    /// The group protocol that the member starts with.
     pub protocol: GroupProtocol,
-    /// Whether its next process may speak the other one.
+    /// Whether the member may switch to the other protocol when it restarts.
     pub switches: bool,
-    /// The version of ConsumerGroupHeartbeat it speaks.
+    /// The version of ConsumerGroupHeartbeat to use.
     pub heartbeat_version: i16,
-    /// Its timeouts as a member; the session is one of the classic protocol.
+    /// The session and rebalance timeouts. The session timeout applies only to the classic
+    /// protocol.
     pub timeouts: Timeouts,
-    /// `group.consumer.session.timeout.ms` of the broker.
+    /// The broker's `group.consumer.session.timeout.ms`.
     pub consumer_session_ms: i32,
-    /// The version of JoinGroup it speaks.
+    /// The version of JoinGroup to use.
     pub join_version: i16,
-    /// How long it waits for an answer of the coordinator, in microseconds: with less than a
-    /// rebalance takes it asks again while the first Join waits.
+    /// The timeout for requests to the coordinator, in microseconds. If it is shorter than a
+    /// rebalance, the member resends JoinGroup while the first one is still pending.
     pub request_us: u64,
-    /// Once faults are over one member is to work off everything.
+    /// Whether this is the member that processes all remaining input after fault injection ends.
     pub survives: bool,
-    /// When it is there; without one it comes and goes as it is drawn.
+    /// The times at which the member joins and leaves. Without a script they are random.
     pub script: Option<Script>,
 }
 
-/// How far a member is.
+/// A member's progress in joining the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// To join.
+    /// Not in the group.
     Out,
-    /// Joined, not synced.
+    /// JoinGroup has completed, but SyncGroup has not.
     Joined,
     Member,
 }
 
-/// A member.
+/// A simulated group member.
 #[derive(Clone, Debug)]
 pub struct Member {
     client: ClientId,
@@ -93,18 +98,19 @@ pub struct Member {
     membership: Membership,
     variant: i32,
     protocol: GroupProtocol,
-    /// What it knows as one that speaks the consumer protocol.
+    /// The state for the consumer protocol.
     beats: Beats,
-    /// The id of the topic it reads.
+    /// The ID of the input topic.
     topic: Option<TopicId>,
-    /// The number in the history of its member id, and that member id.
+    /// The number that identifies the member in the history, and the member ID that it stands for.
     owner: u32,
     owner_of: String,
     next_beat_us: u64,
     work: Session<Job>,
-    /// Counts partitions that it was assigned: what was asked before does not count after.
+    /// Incremented for each assigned partition. Used to ignore responses to requests from an
+    /// earlier assignment.
     assignment: u64,
-    /// Its partitions, with what `assignment` was when each came.
+    /// The assigned partitions, each with the value of `assignment` when it was assigned.
     parts: BTreeMap<Part, u64>,
     positions: BTreeMap<Part, i64>,
     drained: BTreeSet<Part>,
@@ -122,14 +128,14 @@ pub struct Member {
     last_code: i16,
 }
 
-/// Longer than any rebalance.
+/// A request timeout that is longer than any rebalance.
 const CALM_REQUEST_US: u64 = 10_000_000;
 
-/// How many processes a member may be in a row while there are faults.
+/// The maximum number of restarts during fault injection.
 const MOST_LIVES: u32 = 8;
 
 impl Member {
-    /// A member of that plan.
+    /// Creates a member from a plan.
     #[must_use]
     pub fn new(client: ClientId, plan: MemberPlan) -> Self {
         let membership = Membership {
@@ -171,7 +177,7 @@ impl Member {
         }
     }
 
-    /// Whether it is the one that is left when faults are over.
+    /// Returns whether this member keeps running after fault injection ends.
     #[must_use]
     pub const fn survives(&self) -> bool {
         self.plan.survives
@@ -187,7 +193,9 @@ impl Member {
 
     pub(super) fn waits_for(&self) -> String {
         format!(
-            "a member of g{} ({:?}, {:?}, generation {}, partitions {:?} of {}, positions {:?}, drained {:?}, asked for all: {}) is at {:?}, {:?}; the last code was {}",
+            "member of g{} ({:?}, {:?}, generation {}, partitions {:?} of {}, positions \
+                 {:?}, drained {:?}, liveness check started: {}) is waiting for {:?}, {:?}; the \
+                 last error code was {}",
             self.plan.group,
             self.protocol,
             self.stage,
@@ -203,14 +211,16 @@ impl Member {
         )
     }
 
-    /// Faults are over: one goes on, the others leave or are simply gone.
+    /// Called when fault injection ends. One member continues, and the others leave the group or
+    /// just stop.
     pub(super) fn heal(&mut self, env: &mut Env) {
         self.asleep_until_us = self.asleep_until_us.min(env.now_us);
         self.healed = true;
         self.plan.script = None;
         if self.plan.survives {
             self.lives = 0;
-            // A Join of old names no member: asked again, it takes one more seat (KIP-394).
+            // An old JoinGroup version carries no member ID, so each retry adds another member to
+            // the group (KIP-394).
             self.coordinator.wait_for(CALM_REQUEST_US);
             self.beats.calm_down();
             return env.wake(self.client, env.now_us);
@@ -225,7 +235,7 @@ impl Member {
         self.done = true;
     }
 
-    /// Everything that is there has to be worked off now.
+    /// Starts the liveness check, in which the member must process all remaining input.
     pub fn prove_now(&mut self, env: &mut Env) {
         self.proving = true;
         self.drained.clear();
@@ -267,7 +277,7 @@ impl Member {
         }
     }
 
-    /// The process is gone, with everything it knew; the next one begins after a while.
+    /// Crashes the member, which loses all its state and restarts after a random delay.
     pub(super) fn die(&mut self, env: &mut Env) {
         env.note_dead(self.client);
         self.drop_membership(env);
@@ -284,7 +294,7 @@ impl Member {
         env.wake(self.client, self.asleep_until_us);
     }
 
-    /// Whether the faults of this world strike this client now, and it is dead.
+    /// Crashes the member if a client fault fires now, and returns whether it did.
     fn maybe_fault(&mut self, env: &mut Env) -> bool {
         if self.healed {
             return false;

@@ -1,4 +1,4 @@
-//! What members of classic groups ask, and what they read from the answers.
+//! Builds the requests of classic group members and extracts values from the responses.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated as k;
@@ -10,20 +10,20 @@ use crate::clients::TOPIC;
 use crate::clients::requests::text;
 use crate::history::Part;
 
-/// The name of the one assignor.
+/// The name of the only assignor.
 const PROTOCOL: &str = "spread";
 
-/// Who a member is, as far as it knows.
+/// A member's view of its identity in the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Membership {
     pub(super) group: String,
-    /// "" until the coordinator has given one.
+    /// The member ID, empty until the coordinator assigns one.
     pub(super) member: String,
     pub(super) instance: Option<String>,
     pub(super) generation: i32,
 }
 
-/// How long a member may be silent, and how long a rebalance may take, in ms.
+/// A member's session and rebalance timeouts, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
     /// `session.timeout.ms`.
@@ -32,7 +32,8 @@ pub struct Timeouts {
     pub rebalance_ms: i32,
 }
 
-/// `variant` is told apart by the coordinator: another one is another subscription.
+/// Builds a JoinGroup request. `variant` goes into the user data, so the coordinator sees each
+/// value as a different subscription.
 pub(super) fn join(of: &Membership, timeouts: Timeouts, variant: i32) -> Request {
     let mut metadata = BytesMut::new();
     metadata.put_i16(0);
@@ -58,7 +59,7 @@ pub(super) fn join(of: &Membership, timeouts: Timeouts, variant: i32) -> Request
     })
 }
 
-/// `plan`: what the leader gives to whom.
+/// Builds a SyncGroup request. `plan` is the leader's assignment for each member.
 pub(super) fn sync(of: &Membership, plan: &[(String, Vec<Part>)]) -> Request {
     let assignments =
         plan.iter().map(|(member, parts)| k::sync_group_request::SyncGroupRequestAssignment {
@@ -101,7 +102,7 @@ pub(super) fn leave(of: &Membership) -> Request {
     })
 }
 
-/// Offsets in a transaction, as a member of its generation.
+/// Builds a TxnOffsetCommit request that includes the member ID and generation.
 pub(super) fn txn_offset_commit(
     id: &str,
     (pid, epoch): (i64, i16),
@@ -130,7 +131,8 @@ pub(super) fn txn_offset_commit(
     })
 }
 
-/// A `ConsumerProtocolAssignment` of version 0: what a coordinator reads that takes over a group.
+/// Encodes a `ConsumerProtocolAssignment` of version 0, which the coordinator parses when it
+/// converts a group to the consumer protocol.
 fn assignment(parts: &[Part]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(20 + parts.len() * 4);
     bytes.put_i16(0);
@@ -143,7 +145,7 @@ fn assignment(parts: &[Part]) -> Bytes {
     bytes.freeze()
 }
 
-/// The partitions of the topic in an assignment; none in an empty one.
+/// Decodes the main topic's partitions from an assignment. An empty assignment has none.
 pub(super) fn assigned(mut bytes: Bytes) -> Vec<Part> {
     let mut parts = Vec::new();
     let Ok(_version) = bytes.try_get_i16() else { return parts };
@@ -160,12 +162,12 @@ pub(super) fn assigned(mut bytes: Bytes) -> Vec<Part> {
     parts
 }
 
-/// Every partition to one of the members, in turn.
+/// Assigns the partitions to the members round-robin.
 pub(super) fn spread(mut members: Vec<String>, parts: Part) -> Vec<(String, Vec<Part>)> {
     members.sort();
     let count = members.len();
-    let of = |at: usize| (0..parts).filter(|&part| usize::from(part) % count == at).collect();
-    members.into_iter().enumerate().map(|(at, member)| (member, of(at))).collect()
+    let parts_of = |at: usize| (0..parts).filter(|&part| usize::from(part) % count == at).collect();
+    members.into_iter().enumerate().map(|(at, member)| (member, parts_of(at))).collect()
 }
 
 #[cfg(test)]
@@ -173,16 +175,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_partition_goes_to_one_member() {
+    fn each_partition_is_assigned_to_one_member() {
         let plan = spread(vec!["b".to_owned(), "a".to_owned()], 3);
         assert_eq!(plan, [("a".to_owned(), vec![0, 2]), ("b".to_owned(), vec![1])]);
     }
 
     #[test]
-    fn an_assignment_is_read_back() {
+    fn assignment_round_trips() {
         let of = Membership::default();
         let Request::SyncGroup(request) = sync(&of, &[("a".to_owned(), vec![0, 258])]) else {
-            panic!("a Sync is a Sync");
+            panic!("expected a SyncGroup request");
         };
         assert_eq!(assigned(request.assignments[0].assignment.clone()), [0, 258]);
     }

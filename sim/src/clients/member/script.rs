@@ -1,37 +1,37 @@
-//! A member whose comings and goings are written down, as those of a scenario are: it is there
-//! from a point of time on, until it leaves or dies; then the next process comes, if one does.
+//! Scripted membership for scenarios. A member runs from a start time until it leaves or crashes,
+//! and may then start again.
 
 use super::{Member, Stage};
 use crate::clients::ops::OpError;
 use crate::world::Env;
 
-/// How a member goes.
+/// The way in which a member stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Going {
-    /// It leaves the group in order.
+    /// It leaves the group cleanly.
     Leaves,
-    /// It is gone, with all it knew.
+    /// It crashes and loses its state.
     Dies,
 }
 
-/// A time that it is there.
+/// An interval during which the member runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stay {
     from_us: u64,
     until: Option<(u64, Going)>,
 }
 
-/// The times that a member is there, in order.
+/// The intervals during which a member runs, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Script(Vec<Stay>);
 
 impl Script {
-    /// Reads `from 500`, `leave 3000`, `die 3000`, in ms; one that begins without `from` is there
-    /// from the beginning.
+    /// Parses lines such as `from 500`, `leave 3000` and `die 3000`, with times in milliseconds.
+    /// Without an initial `from`, the member starts at time 0.
     ///
     /// # Errors
     ///
-    /// When a line is none of these, or goes where nobody is.
+    /// Fails if a line has another form, stops a member that is not running, or starts one that is.
     pub fn parse(lines: &[String]) -> Result<Self, OpError> {
         let mut stays: Vec<Stay> = Vec::new();
         for line in lines {
@@ -61,7 +61,7 @@ impl Script {
 }
 
 impl Member {
-    /// Does what its script says; whether it is away now.
+    /// Applies the script, and returns whether the member is currently stopped.
     pub(super) fn follow_script(&mut self, env: &mut Env) -> bool {
         let Some(script) = &mut self.plan.script else { return false };
         let Some(stay) = script.0.first().copied() else { return true };
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_comes_and_goes_in_turn() {
+    fn script_must_alternate_starts_and_stops() {
         let stays = |script: Script| script.0.len();
         assert_eq!(parsed(&[]).map(stays), Ok(1));
         assert_eq!(parsed(&["from 500"]).map(stays), Ok(1));

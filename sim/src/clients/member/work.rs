@@ -1,4 +1,4 @@
-//! Consume, transform, produce: one transaction after the other.
+//! The consume-transform-produce loop, which runs one transaction at a time.
 
 use verdict_core::wire::Response;
 
@@ -23,10 +23,11 @@ use crate::clients::{ProducerKind, TOPIC};
 use crate::history::{Event, GroupProtocol, Outcome, Part, Txn, deliver};
 use crate::world::Env;
 
-/// What a call was for. The numbers beside partitions say under which assignment it was asked.
+/// The purpose of a request. The number after a partition is the assignment under which the request
+/// was sent.
 #[derive(Clone, Debug)]
 pub(super) enum Job {
-    /// The id of the topic, which the consumer protocol speaks of.
+    /// Looks up the topic ID, which the consumer protocol needs.
     Topic,
     Find,
     Init,
@@ -46,25 +47,25 @@ pub(super) enum Step {
     End(bool),
 }
 
-/// A transaction: the records of one fetch, each made into one of its own.
+/// A transaction that produces one output record for each record of one fetch.
 #[derive(Clone, Debug)]
 pub(super) struct Turn {
     txn: Txn,
     part: Part,
     output: Part,
-    /// Who the member was when it fetched them.
+    /// The member's identity at the time of the fetch.
     membership: Membership,
     owner: u32,
     assignment: u64,
-    /// Ids of the records it writes, and of those they are made from.
+    /// The IDs of the output records, each with the ID of its input record.
     apps: Vec<(u64, u64)>,
-    /// Where reading is to go on.
+    /// The offset to commit, from which reading continues.
     next: i64,
     step: Step,
 }
 
 impl Member {
-    /// Does the next piece of work, if there is any.
+    /// Sends the next request of the loop, if there is one.
     pub(super) fn go_on(&mut self, env: &mut Env) {
         if self.done || !self.work.is_idle() || env.now_us < self.asleep_until_us {
             return;
@@ -92,7 +93,8 @@ impl Member {
         }
     }
 
-    /// Everything there is has been worked off, when that was asked for.
+    /// Returns whether the member is done. It finishes once the liveness check has started and all
+    /// input is processed.
     fn is_drained(&mut self, env: &mut Env) -> bool {
         if self.proving && self.has_all() && self.drained.len() == usize::from(self.plan.inputs) {
             self.done = true;
@@ -124,7 +126,7 @@ impl Member {
         self.work.call(env, Job::Fetch(part, assignment), 12, request);
     }
 
-    /// Takes a step of the transaction at hand.
+    /// Sends the request for a step of the current transaction.
     fn take(&mut self, env: &mut Env, step: Step) {
         let (Some(identity), Some(turn)) = (self.identity, &self.turn) else { return };
         let (id, group) = (&self.plan.id.0, &turn.membership.group);
@@ -170,7 +172,7 @@ impl Member {
         self.work.call(env, Job::Step(Step::Produce), version, request);
     }
 
-    /// An answer to a piece of work.
+    /// Handles a response to a request of the loop.
     pub(super) fn worked(
         &mut self,
         env: &mut Env,
@@ -187,13 +189,14 @@ impl Member {
             (Job::Init, code) if react(Asked::InitProducerId, code) == Reaction::Fatal => {
                 return self.die(env);
             }
-            // Of a coordinator that is replaced and has not heard of it: an offset as of then. The
-            // Java client asks whom it joined; ours asks again until it is told what is so.
+            // A deposed coordinator that has not been notified yet returns a stale offset. The Java
+            // client asks the coordinator that it joined through. This client retries until the
+            // response is current.
             (Job::Committed(..), NONE) if env.is_answered_by_old() => {
                 return self.work.retry(env, place, call);
             }
             (_, NONE) => {}
-            // It is no member, or not in that epoch: its next heartbeat will tell.
+            // The member ID or epoch is no longer valid. The next heartbeat resolves that.
             (Job::Committed(..), UNKNOWN_MEMBER_ID | STALE_MEMBER_EPOCH) => {
                 self.next_fetch_us = env.now_us + 50_000;
                 return env.wake(self.client, self.next_fetch_us);
@@ -289,7 +292,7 @@ impl Member {
         });
     }
 
-    /// An answer to a step of the transaction at hand.
+    /// Handles the response to a step of the current transaction.
     fn stepped(
         &mut self,
         env: &mut Env,
@@ -322,7 +325,7 @@ impl Member {
         }
     }
 
-    /// The partition whose records the transaction at hand is made of.
+    /// Returns the input partition of the current transaction.
     pub(super) fn part_of_turn(&self) -> Option<Part> {
         self.turn.as_ref().map(|turn| turn.part)
     }
@@ -350,7 +353,7 @@ impl Member {
         self.set_step(next);
     }
 
-    /// The transaction is over.
+    /// Updates the position and the producer epoch after the transaction has ended.
     fn closed(&mut self, commit: bool, response: &Response) {
         let Some(turn) = self.turn.take() else { return };
         if self.has(turn.part, turn.assignment) {
@@ -368,12 +371,12 @@ impl Member {
             self.identity = Some((data.producer_id, data.producer_epoch));
             self.sequences.clear();
         } else if !commit {
-            // Sequences of what was aborted are in doubt.
+            // The sequence numbers are uncertain after an abort, so initialize the producer again.
             self.identity = None;
         }
     }
 
-    /// Writes down how a step ended.
+    /// Records the outcome of a step in the history.
     fn ended(&mut self, env: &mut Env, step: Step, outcome: Outcome, base: Option<i64>) {
         let Some(turn) = &self.turn else { return };
         match step {
@@ -394,7 +397,7 @@ impl Member {
         }
     }
 
-    /// A call's deadline has passed.
+    /// Handles a call whose deadline has passed.
     pub(super) fn gave_up(&mut self, env: &mut Env, call: &Call<Job>) {
         env.say(self.client, || format!("gives up on {:?}", call.kind));
         let outcome = if call.unsure { Outcome::Maybe } else { Outcome::Failed };
@@ -409,7 +412,8 @@ impl Member {
         }
     }
 
-    /// The process is gone; what it had out may or may not have been done.
+    /// Discards the producer state when the process exits. Requests that were in flight may or may
+    /// not have been applied.
     pub(super) fn forget_work(&mut self, env: &mut Env) {
         for call in self.work.abandon(env) {
             if let Job::Step(step) = call.kind {

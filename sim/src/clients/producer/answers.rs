@@ -1,4 +1,4 @@
-//! What a producer makes of an answer, or of its absence.
+//! A producer's handling of responses and expired calls.
 
 use verdict_core::wire::Response;
 
@@ -9,11 +9,11 @@ use crate::clients::session::Call;
 use crate::history::{Event, Outcome};
 use crate::world::Env;
 
-/// The coordinator epoch where no marker of a producer was ever written.
+/// The coordinator epoch of a producer for which no marker has been written.
 pub(super) const UNHEARD_OF: i32 = 0;
 
 impl Producer {
-    /// A call succeeded.
+    /// Handles a successful call.
     pub(super) fn answered(&mut self, env: &mut Env, call: Call<Kind>, response: &Response) {
         match call.kind {
             Kind::Find => self.found = true,
@@ -61,7 +61,7 @@ impl Producer {
     fn initialized(&mut self, env: &mut Env, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
         let (pid, epoch) = (data.producer_id, data.producer_epoch);
-        env.say(self.client, || format!("is producer {pid} epoch {epoch}"));
+        env.say(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
         self.identity = Some((pid, epoch));
         self.sequences.clear();
         self.side_sequences.clear();
@@ -88,7 +88,8 @@ impl Producer {
         }
     }
 
-    /// The transaction cannot be committed any more. Without one, the producer begins anew.
+    /// Handles an abortable error, after which the transaction cannot commit. If no transaction is
+    /// open, the producer restarts.
     pub(super) fn abortable(&mut self, env: &mut Env, call: Call<Kind>) {
         let open = self.open.take();
         self.ended(env, &call, if call.unsure { Outcome::Maybe } else { Outcome::Failed });
@@ -109,7 +110,7 @@ impl Producer {
         }
     }
 
-    /// A call's deadline has passed.
+    /// Handles a call whose deadline has passed.
     pub(super) fn gave_up(&mut self, env: &mut Env, call: Call<Kind>) {
         env.say(self.client, || format!("gives up on {:?}", call.kind));
         let outcome = if call.unsure { Outcome::Maybe } else { Outcome::Failed };

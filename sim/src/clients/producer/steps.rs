@@ -1,4 +1,4 @@
-//! What a producer does next.
+//! Executes a producer's operations.
 
 use super::answers::UNHEARD_OF;
 use super::{Kind, MOST_LIVES, Open, Producer, ProducerKind, Proof};
@@ -9,13 +9,13 @@ use crate::clients::requests as ask;
 use crate::history::{Event, Part};
 use crate::world::Env;
 
-/// Longer than producers are remembered where they are forgotten within a run.
+/// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;
 
-/// Whether a step is over.
+/// The result of executing an operation.
 enum Step {
     Next,
-    /// It began something that has to be answered first; it comes up again after.
+    /// The operation must wait, usually for a response, and is executed again afterwards.
     Wait,
 }
 
@@ -52,7 +52,8 @@ impl Producer {
         self.session.calls().any(|call| call.kind.blocks())
     }
 
-    /// The plan is done. Whether there is something to prove now.
+    /// Advances the liveness check after the last operation. Returns whether it queued more
+    /// operations.
     fn prove(&mut self, _env: &mut Env) -> bool {
         match self.proof {
             Proof::NotAsked | Proof::Given => {
@@ -137,7 +138,7 @@ impl Producer {
     fn sleep(&mut self, env: &mut Env, until_us: u64) -> Step {
         if core::mem::take(&mut self.slept) || until_us <= env.now_us {
             if env.forgets_producers() && until_us > env.now_us + LONG_SLEEP_US {
-                // The logs have forgotten it, and take any first sequence again.
+                // The producer has expired, so the logs accept any first sequence number again.
                 self.taken.clear();
             }
             return Step::Next;
@@ -148,7 +149,7 @@ impl Producer {
         Step::Wait
     }
 
-    /// Finds the coordinator, then asks for a producer id.
+    /// Finds the transaction coordinator, then sends InitProducerId.
     fn identify(&mut self, env: &mut Env) {
         let id = self.id.as_ref().map(|(id, _)| id.as_str());
         if let Some(id) = id
@@ -186,8 +187,9 @@ impl Producer {
                 return Step::Wait;
             }
         }
-        // A log that has forgotten a producer, or never knew it, takes any first sequence
-        // (`docs/protocol.md` §2.2, rule 6), so with older transactions or none the second batch waits for the first.
+        // A log accepts any first sequence number from an expired or unknown producer
+        // (`docs/protocol.md` §2.2, rule 6). Classic and idempotent producers therefore wait for
+        // the first batch before they send the second.
         let overtakes = self.own == Some(part) && env.is_pioneer(part, pid);
         let first = self.kind != ProducerKind::V2 && !self.taken.contains(&part) && !overtakes;
         if first && !self.session.is_idle() {
@@ -214,8 +216,8 @@ impl Producer {
         Step::Next
     }
 
-    /// A batch on which it gives up at once: the transaction has to be aborted, and the epoch raised
-    /// after that. Everything before it is answered, so that it overtakes nothing.
+    /// Sends a batch and abandons it immediately. The transaction must then be aborted and the
+    /// epoch bumped. Waits for all earlier responses first, so that the batch overtakes nothing.
     fn straggler(&mut self, env: &mut Env, part: Part, us: u64) -> Step {
         let (Some((pid, epoch)), Some((id, _)), Some(open)) =
             (self.identity, &self.id, &mut self.open)
@@ -247,8 +249,9 @@ impl Producer {
         Step::Next
     }
 
-    /// A batch without a transaction while the partition holds an open one of this producer. Only
-    /// with transactions of version 2: the next epoch refuses it should it come too late.
+    /// Sends a non-transactional batch to a partition in which this producer has an open
+    /// transaction. Only for transaction version 2, where the next epoch rejects the batch if it
+    /// arrives late.
     fn plain(&mut self, env: &mut Env, part: Part) -> Step {
         let Some((pid, epoch)) = self.identity else { return Step::Wait };
         if !self.session.is_idle() {
@@ -268,7 +271,7 @@ impl Producer {
         Step::Next
     }
 
-    /// Commits again what was aborted.
+    /// Tries to commit the transaction that was just aborted.
     fn contradict(&mut self, env: &mut Env) -> Step {
         let (Some(identity), Some((id, _)), Some((txn, false))) =
             (self.identity, &self.id, self.last_txn.take())
@@ -282,7 +285,7 @@ impl Producer {
         Step::Next
     }
 
-    /// AddPartitionsToTxn of a partition that is there and one that is not.
+    /// Sends AddPartitionsToTxn with one existing and one nonexistent partition.
     fn add_bad(&mut self, env: &mut Env, part: Part) -> Step {
         let (Some(identity), Some((id, _)), Some(_)) = (self.identity, &self.id, &self.open) else {
             return Step::Next;
@@ -314,7 +317,8 @@ impl Producer {
         Step::Next
     }
 
-    /// Only of transactions of version 2: markers of old are not told from the next one's.
+    /// Sends a delayed duplicate marker. Only for transaction version 2, because a classic marker
+    /// cannot be distinguished from that of the next transaction.
     fn late_marker(
         &mut self,
         env: &mut Env,
@@ -327,19 +331,19 @@ impl Producer {
             return Step::Next;
         };
         if epoch_delta < 0 {
-            // That of the transaction before, with the decision of that one.
+            // Use the marker of the previous transaction, with that transaction's decision.
             let Some((other, identity)) = before else { return Step::Next };
             if identity != (pid, epoch - 1) {
                 return Step::Next;
             }
             (commit, epoch) = (other, epoch - 1);
         }
-        // Where producers are forgotten so is the coordinator epoch, and one from before a restart
-        // is taken.
+        // When a producer expires, so does its coordinator epoch, and the log would accept an epoch
+        // from before a restart.
         if self.kind != ProducerKind::V2 || env.forgets_producers() {
             return Step::Next;
         }
-        // Where producers are forgotten, what was heard long ago may be older than all that is known.
+        // If producers expire, a cached coordinator epoch may be older than any that the log knows.
         let heard = self.coordinator_epoch;
         if env.forgets_producers() {
             self.coordinator_epoch = None;

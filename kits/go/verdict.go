@@ -1,6 +1,6 @@
-// Package verdict starts a Kafka broker for a test, which loses answers, crashes and fences when it is told to.
+// Package verdict starts a Kafka broker for tests that can lose responses, crash and fence producers on demand.
 //
-// It is this file alone and needs nothing but the standard library: copy it, or require the module.
+// The package is a single file that uses only the standard library. Copy it, or require the module.
 package verdict
 
 import (
@@ -20,25 +20,25 @@ import (
 	"time"
 )
 
-// Above what a broker may take to start, to stop, and to answer.
+// Timeouts for broker startup, shutdown and control requests.
 const (
-	startTime  = 30 * time.Second
-	stopTime   = 10 * time.Second
-	answerTime = 60 * time.Second
+	startTimeout   = 30 * time.Second
+	stopTimeout    = 10 * time.Second
+	requestTimeout = 60 * time.Second
 )
 
-// Broker is a Kafka broker of its own, empty at first. What it refuses ends the test.
+// Broker is a dedicated Kafka broker that starts empty. If it rejects a control request, the test fails immediately.
 type Broker struct {
-	// BootstrapServers is where clients find it.
+	// BootstrapServers is the address that clients connect to.
 	BootstrapServers string
 
 	t       testing.TB
 	control string
 }
 
-// Call says which request is meant: the Nth (1 if it is 0) of an API by its name in the protocol, such as "EndTxn".
-// What is empty matches any.
-type Call struct {
+// RequestFilter selects the request that a fault applies to: the Nth matching request (the first if Nth is 0).
+// API is the name used in the Kafka protocol, such as "EndTxn". Other fields match any request if they are empty.
+type RequestFilter struct {
 	API             string
 	Client          string
 	TransactionalID string
@@ -46,20 +46,20 @@ type Call struct {
 	Nth             int
 }
 
-// Fault is something that was ordered to go wrong once.
+// Fault is an injected fault. It fires once, when its trigger matches.
 type Fault struct {
 	broker *Broker
 	number int
-	order  map[string]any
+	spec   map[string]any
 }
 
-// Event is something that the broker saw or did: "at_us", "event" ("request", "response", "fault", "crashed", …), and
-// what belongs to it.
+// Event is a broker event: "at_us", "event" ("request", "response", "fault", "crashed", …) and event-specific
+// fields.
 type Event map[string]any
 
-// Start starts a broker for this test, with settings such as "num.partitions=3". It runs the program that
-// VERDICT_BINARY names, or else `verdict` from the PATH. When the test has failed, its log ends with what the broker
-// saw last. When `verdict rehearse` runs the test, the broker is that one's.
+// Start starts a broker for this test, with settings such as "num.partitions=3". It runs the binary named by
+// VERDICT_BINARY, or `verdict` from PATH. If the test fails, the broker's recent events are appended to the test log.
+// Under `verdict rehearse`, Start connects to the broker that the command started.
 func Start(t testing.TB, settings ...string) *Broker {
 	t.Helper()
 	broker := &Broker{t: t, control: os.Getenv("VERDICT_CONTROL")}
@@ -68,29 +68,29 @@ func Start(t testing.TB, settings ...string) *Broker {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("what Verdict saw last:\n%s", broker.story(40))
+			t.Logf("recent Verdict events:\n%s", broker.recentEvents(40))
 		}
 	})
 	var state struct {
 		BootstrapServers string `json:"bootstrap_servers"`
 	}
-	broker.ask(http.MethodGet, "/broker", nil, &state)
+	broker.request(http.MethodGet, "/broker", nil, &state)
 	broker.BootstrapServers = state.BootstrapServers
 	return broker
 }
 
-// Starts the program, and returns the address of its control interface.
+// serve starts the broker process and returns the URL of its control API.
 func serve(t testing.TB, settings []string) string {
 	t.Helper()
-	program := os.Getenv("VERDICT_BINARY")
-	if program == "" {
-		program = "verdict"
+	binary := os.Getenv("VERDICT_BINARY")
+	if binary == "" {
+		binary = "verdict"
 	}
-	command := exec.Command(program, "serve", "--ephemeral", "--listen", "127.0.0.1:0", "--control", "127.0.0.1:0")
+	command := exec.Command(binary, "serve", "--ephemeral", "--listen", "127.0.0.1:0", "--control", "127.0.0.1:0")
 	for _, setting := range settings {
 		command.Args = append(command.Args, "-o", setting)
 	}
-	// Our end of its stdin closes with this process, however that ends.
+	// The pipe closes when this process exits for any reason, which stops the broker.
 	command.Args = append(command.Args, "--until-stdin-closes")
 	var log bytes.Buffer
 	command.Stderr = &log
@@ -106,149 +106,153 @@ func serve(t testing.TB, settings []string) string {
 	}
 	t.Cleanup(func() {
 		_ = command.Process.Signal(os.Interrupt)
-		tooLate := time.AfterFunc(stopTime, func() { _ = command.Process.Kill() })
-		defer tooLate.Stop()
+		killTimer := time.AfterFunc(stopTimeout, func() { _ = command.Process.Kill() })
+		defer killTimer.Stop()
 		_ = command.Wait()
 	})
-	tooLate := time.AfterFunc(startTime, func() { _ = command.Process.Kill() })
-	defer tooLate.Stop()
+	killTimer := time.AfterFunc(startTimeout, func() { _ = command.Process.Kill() })
+	defer killTimer.Stop()
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		if control, found := strings.CutPrefix(lines.Text(), "control on "); found {
 			return control
 		}
 	}
 	_ = command.Wait()
-	t.Fatalf("verdict did not start:\n%s", log.String())
+	t.Fatalf("verdict failed to start:\n%s", log.String())
 	return ""
 }
 
-// LoseAnswer has the broker do what is asked, and its answer is lost with the connection.
-func (b *Broker) LoseAnswer(call Call) *Fault {
+// LoseResponse makes the broker handle the request and then close the connection without responding.
+func (b *Broker) LoseResponse(filter RequestFilter) *Fault {
 	b.t.Helper()
-	return b.Order("drop", call.at("response"), call.Nth)
+	return b.Inject("drop", filter.trigger("response"), filter.Nth)
 }
 
-// SilenceAnswer loses the answer, and the connection stays and says nothing more: the client runs into its timeout.
-func (b *Broker) SilenceAnswer(call Call) *Fault {
+// WithholdResponse makes the broker handle the request and then send nothing more on the connection. The connection
+// stays open, so the client times out.
+func (b *Broker) WithholdResponse(filter RequestFilter) *Fault {
 	b.t.Helper()
-	return b.Order("silence", call.at("response"), call.Nth)
+	return b.Inject("silence", filter.trigger("response"), filter.Nth)
 }
 
-// LoseRequest loses the request with the connection, before the broker has seen it.
-func (b *Broker) LoseRequest(call Call) *Fault {
+// LoseRequest closes the connection before the broker handles the request.
+func (b *Broker) LoseRequest(filter RequestFilter) *Fault {
 	b.t.Helper()
-	return b.Order("drop", call.at("request"), call.Nth)
+	return b.Inject("drop", filter.trigger("request"), filter.Nth)
 }
 
-// DelayAnswer has the answer come so much later.
-func (b *Broker) DelayAnswer(call Call, late time.Duration) *Fault {
+// DelayResponse delays the response by the given duration.
+func (b *Broker) DelayResponse(filter RequestFilter, delay time.Duration) *Fault {
 	b.t.Helper()
-	return b.Order(fmt.Sprintf("delay %d", late.Milliseconds()), call.at("response"), call.Nth)
+	return b.Inject(fmt.Sprintf("delay %d", delay.Milliseconds()), filter.trigger("response"), filter.Nth)
 }
 
-// Refuse has the broker do nothing and answer an error, such as "NOT_COORDINATOR".
-func (b *Broker) Refuse(call Call, kafkaError string) *Fault {
+// Reject makes the broker respond with an error, such as "NOT_COORDINATOR", without handling the request.
+func (b *Broker) Reject(filter RequestFilter, kafkaError string) *Fault {
 	b.t.Helper()
-	return b.Order("refuse "+kafkaError, call.at("request"), call.Nth)
+	return b.Inject("refuse "+kafkaError, filter.trigger("request"), filter.Nth)
 }
 
-// HoldAt has the broker stand still when it comes to a point, such as "txn.prepare.persisted", until GoOn.
+// HoldAt pauses the broker at a mark, a named point in its code such as "txn.prepare.persisted", until Resume.
 func (b *Broker) HoldAt(mark string) *Fault {
 	b.t.Helper()
-	return b.Order("hold", map[string]any{"mark": mark}, 1)
+	return b.Inject("hold", map[string]any{"mark": mark}, 1)
 }
 
-// Order is for any other fault of the control interface, such as "no-space" at {"disk": "WriteSync"}.
-func (b *Broker) Order(do string, at map[string]any, nth int) *Fault {
+// Inject injects any fault that the control API supports, such as "no-space" at {"disk": "WriteSync"}.
+func (b *Broker) Inject(action string, at map[string]any, nth int) *Fault {
 	b.t.Helper()
-	fault := &Fault{broker: b, order: map[string]any{"at": at, "nth": max(nth, 1), "do": do}}
-	var known struct{ Fault int }
-	b.ask(http.MethodPost, "/faults", fault.order, &known)
-	fault.number = known.Fault
+	fault := &Fault{broker: b, spec: map[string]any{"at": at, "nth": max(nth, 1), "do": action}}
+	var status struct{ Fault int }
+	b.request(http.MethodPost, "/faults", fault.spec, &status)
+	fault.number = status.Fault
 	return fault
 }
 
-// GoOn has what is held go on.
-func (b *Broker) GoOn() {
+// Resume resumes everything that a hold has paused.
+func (b *Broker) Resume() {
 	b.t.Helper()
-	b.ask(http.MethodPost, "/continue", nil, nil)
+	b.request(http.MethodPost, "/continue", nil, nil)
 }
 
-// Crash is power off, and on again after this time. It returns when the broker serves again, on the same port.
+// Crash simulates a power failure of the given duration. It returns when the broker is ready again, on the same port.
 func (b *Broker) Crash(down time.Duration) {
 	b.t.Helper()
-	b.ask(http.MethodPost, "/crash", map[string]any{"down_ms": down.Milliseconds()}, nil)
+	b.request(http.MethodPost, "/crash", map[string]any{"down_ms": down.Milliseconds()}, nil)
 }
 
-// Restart is a clean stop and a start. It returns when the broker serves again, on the same port.
+// Restart shuts the broker down cleanly and starts it. It returns when the broker is ready again, on the same port.
 func (b *Broker) Restart() {
 	b.t.Helper()
-	b.ask(http.MethodPost, "/restart", nil, nil)
+	b.request(http.MethodPost, "/restart", nil, nil)
 }
 
-// Advance has the broker's time pass at once: transactions time out, members are missed, records expire.
+// Advance advances the broker's clock immediately: transactions and group sessions time out, and records expire.
 func (b *Broker) Advance(by time.Duration) {
 	b.t.Helper()
-	b.ask(http.MethodPost, "/advance", map[string]any{"ms": by.Milliseconds()}, nil)
+	b.request(http.MethodPost, "/advance", map[string]any{"ms": by.Milliseconds()}, nil)
 }
 
-// RemoveMembers takes their partitions from all members of a consumer group now.
+// RemoveMembers removes all members of a consumer group. They lose their partitions immediately.
 func (b *Broker) RemoveMembers(group string) {
 	b.t.Helper()
-	b.ask(http.MethodPost, "/groups/"+url.PathEscape(group)+"/remove", nil, nil)
+	b.request(http.MethodPost, "/groups/"+url.PathEscape(group)+"/remove", nil, nil)
 }
 
-// Events is what the broker saw and did so far, in order.
+// Events returns the broker's events so far, oldest first.
 func (b *Broker) Events() []Event {
 	b.t.Helper()
 	var events []Event
-	b.ask(http.MethodGet, "/events?last=500000", nil, &events)
+	b.request(http.MethodGet, "/events?last=500000", nil, &events)
 	return events
 }
 
-// Judge tells what was not exactly-once: in the broker, or in the program between two topics, where each record of
-// `read` has to have exactly one of its key in `written`.
-func (b *Broker) Judge(read, written string) []string {
+// Check returns the exactly-once violations of the broker and of the application, or nil if there are none. Each
+// record in inputTopic must have exactly one record with the same key in outputTopic.
+func (b *Broker) Check(inputTopic, outputTopic string) []string {
 	b.t.Helper()
 	var verdict struct{ Violations []struct{ What string } }
-	topics := url.Values{"from": {read}, "to": {written}}
-	b.ask(http.MethodGet, "/verdict?"+topics.Encode(), nil, &verdict)
-	var found []string
+	topics := url.Values{"from": {inputTopic}, "to": {outputTopic}}
+	b.request(http.MethodGet, "/verdict?"+topics.Encode(), nil, &verdict)
+	var messages []string
 	for _, violation := range verdict.Violations {
-		found = append(found, violation.What)
+		messages = append(messages, violation.What)
 	}
-	return found
+	return messages
 }
 
-// Struck tells whether the fault has struck.
-func (f *Fault) Struck() bool {
+// Fired reports whether the fault has fired.
+func (f *Fault) Fired() bool {
 	f.broker.t.Helper()
-	return f.struckWithin(0)
+	return f.firedWithin(0)
 }
 
-// Wait returns as soon as the fault has struck, and ends the test if it does not within this time.
-func (f *Fault) Wait(patience time.Duration) {
+// Wait blocks until the fault fires. If the timeout expires first, the test fails immediately.
+func (f *Fault) Wait(timeout time.Duration) {
 	f.broker.t.Helper()
-	if !f.struckWithin(patience) {
-		f.broker.t.Fatalf("did not strike: %v", f.order)
+	if !f.firedWithin(timeout) {
+		f.broker.t.Fatalf("fault did not fire: %v", f.spec)
 	}
 }
 
-func (f *Fault) struckWithin(patience time.Duration) bool {
+func (f *Fault) firedWithin(timeout time.Duration) bool {
 	f.broker.t.Helper()
-	for end := time.Now().Add(patience); ; {
-		var known struct{ Struck bool }
-		wait := min(max(time.Until(end), 0), answerTime/2)
-		f.broker.ask(http.MethodGet, fmt.Sprintf("/faults/%d?wait_ms=%d", f.number, wait.Milliseconds()), nil, &known)
-		if known.Struck || !time.Now().Before(end) {
-			return known.Struck
+	for deadline := time.Now().Add(timeout); ; {
+		var status struct {
+			// Released brokers send only "struck". Newer ones send "fired" as well.
+			Fired bool `json:"struck"`
+		}
+		wait := min(max(time.Until(deadline), 0), requestTimeout/2)
+		f.broker.request(http.MethodGet, fmt.Sprintf("/faults/%d?wait_ms=%d", f.number, wait.Milliseconds()), nil, &status)
+		if status.Fired || !time.Now().Before(deadline) {
+			return status.Fired
 		}
 	}
 }
 
-func (c Call) at(way string) map[string]any {
-	at := map[string]any{way: c.API}
-	for name, value := range map[string]string{"client": c.Client, "id": c.TransactionalID, "group": c.Group} {
+func (r RequestFilter) trigger(direction string) map[string]any {
+	at := map[string]any{direction: r.API}
+	for name, value := range map[string]string{"client": r.Client, "id": r.TransactionalID, "group": r.Group} {
 		if value != "" {
 			at[name] = value
 		}
@@ -256,43 +260,43 @@ func (c Call) at(way string) map[string]any {
 	return at
 }
 
-func (b *Broker) ask(method, path string, body, answer any) {
+func (b *Broker) request(method, path string, body, result any) {
 	b.t.Helper()
-	text, err := b.text(method, path, body)
-	if err == nil && answer != nil {
-		err = json.Unmarshal(text, answer)
+	text, err := b.send(method, path, body)
+	if err == nil && result != nil {
+		err = json.Unmarshal(text, result)
 	}
 	if err != nil {
 		b.t.Fatalf("verdict: %s %s: %v", method, path, err)
 	}
 }
 
-func (b *Broker) text(method, path string, body any) ([]byte, error) {
-	var sent bytes.Buffer
+func (b *Broker) send(method, path string, body any) ([]byte, error) {
+	var payload bytes.Buffer
 	if body != nil {
-		if err := json.NewEncoder(&sent).Encode(body); err != nil {
+		if err := json.NewEncoder(&payload).Encode(body); err != nil {
 			return nil, err
 		}
 	}
-	request, err := http.NewRequest(method, b.control+path, &sent)
+	request, err := http.NewRequest(method, b.control+path, &payload)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := (&http.Client{Timeout: answerTime}).Do(request)
+	response, err := (&http.Client{Timeout: requestTimeout}).Do(request)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
-	if err == nil && answer.StatusCode >= http.StatusBadRequest {
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode >= http.StatusBadRequest {
 		err = fmt.Errorf("%s", text)
 	}
 	return text, err
 }
 
-// The last events, for people. It ends no test: that has failed already.
-func (b *Broker) story(last int) string {
-	text, err := b.text(http.MethodGet, fmt.Sprintf("/events?last=%d", last), nil)
+// recentEvents formats the most recent events. It returns errors as text, because the test has already failed.
+func (b *Broker) recentEvents(last int) string {
+	text, err := b.send(http.MethodGet, fmt.Sprintf("/events?last=%d", last), nil)
 	var events []Event
 	if err == nil {
 		err = json.Unmarshal(text, &events)
@@ -314,4 +318,57 @@ func (b *Broker) story(last int) string {
 		out.WriteByte('\n')
 	}
 	return out.String()
+}
+
+// Deprecated aliases, kept so that existing tests continue to work.
+
+// Deprecated: Use [RequestFilter].
+type Call = RequestFilter
+
+// Deprecated: Use [Broker.LoseResponse].
+func (b *Broker) LoseAnswer(filter RequestFilter) *Fault {
+	b.t.Helper()
+	return b.LoseResponse(filter)
+}
+
+// Deprecated: Use [Broker.WithholdResponse].
+func (b *Broker) SilenceAnswer(filter RequestFilter) *Fault {
+	b.t.Helper()
+	return b.WithholdResponse(filter)
+}
+
+// Deprecated: Use [Broker.DelayResponse].
+func (b *Broker) DelayAnswer(filter RequestFilter, delay time.Duration) *Fault {
+	b.t.Helper()
+	return b.DelayResponse(filter, delay)
+}
+
+// Deprecated: Use [Broker.Reject].
+func (b *Broker) Refuse(filter RequestFilter, kafkaError string) *Fault {
+	b.t.Helper()
+	return b.Reject(filter, kafkaError)
+}
+
+// Deprecated: Use [Broker.Inject].
+func (b *Broker) Order(action string, at map[string]any, nth int) *Fault {
+	b.t.Helper()
+	return b.Inject(action, at, nth)
+}
+
+// Deprecated: Use [Broker.Resume].
+func (b *Broker) GoOn() {
+	b.t.Helper()
+	b.Resume()
+}
+
+// Deprecated: Use [Broker.Check].
+func (b *Broker) Judge(inputTopic, outputTopic string) []string {
+	b.t.Helper()
+	return b.Check(inputTopic, outputTopic)
+}
+
+// Deprecated: Use [Fault.Fired].
+func (f *Fault) Struck() bool {
+	f.broker.t.Helper()
+	return f.Fired()
 }

@@ -10,23 +10,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// What happens to a transaction of franz-go's, and that each of it can be brought about.
+// These tests inject faults into franz-go transactions and check the outcome.
 
-func TestACommitCountsOnceWhenItsAnswerIsLost(t *testing.T) {
+func TestCommitAppliesOnceWhenResponseIsLost(t *testing.T) {
 	broker := Start(t)
 	producer := transactional(t, broker)
-	lost := broker.LoseAnswer(Call{API: "EndTxn", TransactionalID: "payments"})
+	fault := broker.LoseResponse(RequestFilter{API: "EndTxn", TransactionalID: "payments"})
 	produce(t, producer, "order 1")
 
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 		t.Fatal(err)
 	}
 
-	lost.Wait(10 * time.Second)
+	fault.Wait(10 * time.Second)
 	expectCommitted(t, broker, "order 1")
 }
 
-func TestAProducerThatSleptTooLongIsFenced(t *testing.T) {
+func TestProducerIsFencedAfterTransactionTimeout(t *testing.T) {
 	broker := Start(t)
 	producer := transactional(t, broker)
 	produce(t, producer, "too late")
@@ -34,12 +34,12 @@ func TestAProducerThatSleptTooLongIsFenced(t *testing.T) {
 	broker.Advance(15 * time.Minute)
 
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
-		t.Fatal("it committed after its timeout")
+		t.Fatal("commit succeeded after the transaction timeout")
 	}
 	expectCommitted(t, broker)
 }
 
-func TestACommitIsDecidedBeforeReadersSeeIt(t *testing.T) {
+func TestCommitIsInvisibleUntilMarkersAreWritten(t *testing.T) {
 	broker := Start(t)
 	producer := transactional(t, broker)
 	held := broker.HoldAt("txn.prepare.persisted")
@@ -50,14 +50,14 @@ func TestACommitIsDecidedBeforeReadersSeeIt(t *testing.T) {
 	held.Wait(10 * time.Second)
 	expectCommitted(t, broker)
 
-	broker.GoOn()
+	broker.Resume()
 
-	// A producer can begin when the transaction before is over.
+	// Initializing a new producer waits for the previous transaction to complete.
 	transactional(t, broker)
 	expectCommitted(t, broker, "order 1")
 }
 
-func TestADecidedCommitSurvivesACrash(t *testing.T) {
+func TestPreparedCommitSurvivesCrash(t *testing.T) {
 	broker := Start(t)
 	producer := transactional(t, broker)
 	held := broker.HoldAt("txn.prepare.persisted")
@@ -73,7 +73,7 @@ func TestADecidedCommitSurvivesACrash(t *testing.T) {
 	expectCommitted(t, broker, "order 1")
 }
 
-// A producer that has a producer id, and so has ended the transaction of the one before.
+// transactional returns a producer that has a producer ID, so the previous producer's transaction has completed.
 func transactional(t *testing.T, broker *Broker) *kgo.Client {
 	t.Helper()
 	client := connect(t, broker, kgo.TransactionalID("payments"), kgo.AllowAutoTopicCreation())
@@ -94,12 +94,12 @@ func produce(t *testing.T, client *kgo.Client, value string) {
 	}
 }
 
-// What a read_committed reader finds, as soon as there is as much.
+// expectCommitted reads with read_committed until it has at least as many values as expected, then compares them.
 func expectCommitted(t *testing.T, broker *Broker, expected ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	// The marker at the end of a transaction tells that nothing comes before it any more.
+	// Keep control records: reaching a transaction marker shows that all records before it have been read.
 	reader := connect(t, broker, kgo.ConsumeTopics("receipts"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords())
 	stable, err := kadm.NewClient(reader).ListCommittedOffsets(ctx, "receipts")
@@ -107,21 +107,21 @@ func expectCommitted(t *testing.T, broker *Broker, expected ...string) {
 		t.Fatal(err)
 	}
 	end, _ := stable.Lookup("receipts", 0)
-	var found []string
-	for next := int64(0); next < end.Offset || len(found) < len(expected); {
+	var values []string
+	for next := int64(0); next < end.Offset || len(values) < len(expected); {
 		fetches := reader.PollFetches(ctx)
 		if ctx.Err() != nil {
-			t.Fatalf("read %q up to %d of %d", found, next, end.Offset)
+			t.Fatalf("timed out after reading %q, at offset %d of %d", values, next, end.Offset)
 		}
 		fetches.EachRecord(func(record *kgo.Record) {
 			next = record.Offset + 1
 			if !record.Attrs.IsControl() {
-				found = append(found, string(record.Value))
+				values = append(values, string(record.Value))
 			}
 		})
 	}
-	if !slices.Equal(found, expected) {
-		t.Fatalf("found %q and not %q", found, expected)
+	if !slices.Equal(values, expected) {
+		t.Fatalf("got %q, want %q", values, expected)
 	}
 }
 

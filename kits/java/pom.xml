@@ -7,7 +7,7 @@
   <artifactId>verdict-broker</artifactId>
   <version>0.1.0</version>
   <name>Verdict for JUnit</name>
-  <description>A Kafka broker for tests, which loses answers, crashes and fences when it is told to.</description>
+  <description>A Kafka broker for tests that can lose responses, crash and fence producers on demand.</description>
   <licenses>
     <license>
       <name>Apache-2.0</name>
@@ -35,7 +35,7 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter-api</artifactId>
-      <!-- Tests bring their own, of whatever version. -->
+      <!-- The user's project supplies its own JUnit version. -->
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -80,7 +80,7 @@
         <version>3.5.0</version>
       </plugin>
       <plugin>
-        <!-- The program `verdict` is a resource, beside a checksum by which it is unpacked only once. -->
+        <!-- Bundles the `verdict` binary as a resource, with a checksum so that it is unpacked only once. -->
         <artifactId>maven-antrun-plugin</artifactId>
         <version>3.2.0</version>
         <executions>
@@ -117,7 +117,7 @@
 
   <profiles>
     <profile>
-      <!-- Without -Dverdict.binary=PATH the program is built from the checkout that this folder is a part of. -->
+      <!-- Without -Dverdict.binary=PATH, build the binary from the enclosing checkout. -->
       <id>cargo</id>
       <activation>
         <property>

@@ -1,201 +1,276 @@
 /**
- * A Kafka broker for tests, which loses answers, crashes and fences when it is told to.
+ * A Kafka broker for tests that can lose responses, crash and fence producers on demand.
  *
- * It is this file alone and needs nothing but Node: copy it, or install the package.
+ * The kit is a single file with no dependencies other than Node. Copy it, or install the package.
  */
 
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
-/** Above what a broker may take to start. */
-const START_MS = 30_000;
+/** The timeout for broker startup. */
+const START_TIMEOUT_MS = 30_000;
 
 /**
- * Which request is meant: the `nth` (the first, if it is not said) of a client.id, a transactional.id, a group.
- * @typedef {{ client?: string, transactionalId?: string, group?: string, nth?: number }} Which
+ * Selects the request that a fault applies to: the `nth` one (by default the first) that matches the client.id,
+ * transactional.id and group.
+ * @typedef {{ client?: string, transactionalId?: string, group?: string, nth?: number }} RequestFilter
  */
 
-/** A Kafka broker of its own, empty at first. All times are in milliseconds. */
+/**
+ * An injected fault. It fires once, when its trigger matches.
+ * @typedef {object} Fault
+ * @property {() => Promise<boolean>} fired Reports whether the fault has fired.
+ * @property {(ms?: number) => Promise<void>} wait Resolves when the fault fires, or rejects after `ms` (default 10 s).
+ * @property {() => Promise<boolean>} struck Deprecated: use `fired`.
+ */
+
+/**
+ * The result of an exactly-once check. `holds` is true if there are no violations, and `what` describes a violation.
+ * @typedef {{ holds: boolean, summary: string, violations: { oracle: string, what: string }[] }} CheckResult
+ */
+
+/** A dedicated Kafka broker that starts empty. All durations are in milliseconds. */
 export class VerdictBroker {
   #control;
   #process;
 
   /**
-   * One that is there already, by the address of its control interface.
-   * @param {string} control
+   * Connects to a running broker.
+   * @param {string} control the URL of its control API
    */
   static async at(control) {
     const broker = new VerdictBroker();
     broker.#control = control;
-    /** Where clients find it. */
-    broker.bootstrapServers = (await broker.#ask("GET", "/broker")).bootstrap_servers;
+    /** The address that clients connect to. */
+    broker.bootstrapServers = (await broker.#request("GET", "/broker")).bootstrap_servers;
     return broker;
   }
 
   /**
-   * Starts the program that VERDICT_BINARY names, or else `verdict` from the PATH.
-   * @param {Record<string, string>} settings by their Kafka names
+   * Starts a broker. Runs the binary named by VERDICT_BINARY, or `verdict` from PATH.
+   * @param {Record<string, string>} settings Kafka properties
    */
   static async start(settings = {}) {
     const serve = ["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--control", "127.0.0.1:0"];
     const overrides = Object.entries(settings).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
-    // Our end of its stdin closes with this process, however that ends.
-    const program = spawn(process.env.VERDICT_BINARY || "verdict", [...serve, "--until-stdin-closes", ...overrides]);
-    const broker = await VerdictBroker.at(await controlOf(program));
-    broker.#process = program;
-    // Who forgets to stop it can end all the same.
-    for (const part of [program, ...program.stdio]) part.unref();
+    // The stdin pipe closes when this process exits for any reason, which stops the broker.
+    const child = spawn(process.env.VERDICT_BINARY || "verdict", [...serve, "--until-stdin-closes", ...overrides]);
+    const broker = await VerdictBroker.at(await readControlUrl(child));
+    broker.#process = child;
+    // Let Node exit even if the caller never stops the broker.
+    for (const handle of [child, ...child.stdio]) handle.unref();
     return broker;
   }
 
   /**
-   * A broker for one test of `node:test`. When the test fails, it says what the broker saw last. When
-   * `verdict rehearse` runs the test, the broker is that one's.
+   * Starts a broker for one `node:test` test, and reports the broker's recent events if the test fails. Under
+   * `verdict rehearse`, connects to the broker that the command started.
    * @param {import("node:test").TestContext} test
-   * @param {Record<string, string>} settings by their Kafka names
+   * @param {Record<string, string>} settings Kafka properties
    */
   static async for(test, settings = {}) {
-    const rehearsed = process.env.VERDICT_CONTROL;
-    const broker = await (rehearsed ? VerdictBroker.at(rehearsed) : VerdictBroker.start(settings));
+    const controlUrl = process.env.VERDICT_CONTROL;
+    const broker = await (controlUrl ? VerdictBroker.at(controlUrl) : VerdictBroker.start(settings));
     test.after(async () => {
-      if (test.error) ["what Verdict saw last:", ...table(await broker.events(40))].map((line) => test.diagnostic(line));
+      if (test.error) {
+        for (const line of ["recent Verdict events:", ...formatEvents(await broker.events(40))]) test.diagnostic(line);
+      }
       await broker.stop();
     });
     return broker;
   }
 
-  /** The broker does what `api` ("EndTxn") asks, and its answer is lost with the connection. */
-  loseAnswer(api, /** @type {Which} */ which = {}) {
-    return this.#strike("drop", "response", api, which);
+  /** Handles a request of `api`, such as "EndTxn", then closes the connection without responding. */
+  loseResponse(api, /** @type {RequestFilter} */ filter = {}) {
+    return this.#injectForApi("drop", "response", api, filter);
   }
 
-  /** The answer is lost, and the connection stays and says nothing more: the client runs into its timeout. */
-  silenceAnswer(api, /** @type {Which} */ which = {}) {
-    return this.#strike("silence", "response", api, which);
+  /** Handles the request, then sends nothing more on the connection. It stays open, so the client times out. */
+  withholdResponse(api, /** @type {RequestFilter} */ filter = {}) {
+    return this.#injectForApi("silence", "response", api, filter);
   }
 
-  /** The request is lost with the connection, before the broker has seen it. */
-  loseRequest(api, /** @type {Which} */ which = {}) {
-    return this.#strike("drop", "request", api, which);
+  /** Closes the connection before the broker handles the request. */
+  loseRequest(api, /** @type {RequestFilter} */ filter = {}) {
+    return this.#injectForApi("drop", "request", api, filter);
   }
 
-  /** The answer comes so much later. */
-  delayAnswer(api, ms, /** @type {Which} */ which = {}) {
-    return this.#strike(`delay ${ms}`, "response", api, which);
+  /** Delays the response by `ms`. */
+  delayResponse(api, ms, /** @type {RequestFilter} */ filter = {}) {
+    return this.#injectForApi(`delay ${ms}`, "response", api, filter);
   }
 
-  /** The broker does nothing and answers `error` ("NOT_COORDINATOR"). */
-  refuse(api, error, /** @type {Which} */ which = {}) {
-    return this.#strike(`refuse ${error}`, "request", api, which);
+  /** Responds with `error`, such as "NOT_COORDINATOR", without handling the request. */
+  reject(api, error, /** @type {RequestFilter} */ filter = {}) {
+    return this.#injectForApi(`refuse ${error}`, "request", api, filter);
   }
 
-  /** The broker stands still when it comes to a point ("txn.prepare.persisted"), until `goOn()`. */
+  /** Pauses the broker at `mark`, a named point in its code such as "txn.prepare.persisted", until `resume()`. */
   holdAt(mark) {
-    return this.order("hold", { mark });
-  }
-
-  /** Any fault of the control interface, such as `order("no-space", { disk: "WriteSync" })`. */
-  async order(what, at, nth = 1) {
-    const order = { at, nth, do: what };
-    const { fault } = await this.#ask("POST", "/faults", order);
-    const known = (ms) => this.#ask("GET", `/faults/${fault}?wait_ms=${ms}`);
-    return {
-      /** Whether it has struck. */
-      struck: async () => (await known(0)).struck,
-      /** Resolves as soon as it has struck, and rejects if it does not within this time. */
-      wait: async (ms = 10_000) => {
-        if ((await known(ms)).struck) return;
-        const seen = table(await this.events(20)).join("\n");
-        throw new Error(`did not strike: ${JSON.stringify(order)}. The broker saw last:\n${seen}`);
-      },
-    };
-  }
-
-  /** What is held goes on. */
-  async goOn() {
-    await this.#ask("POST", "/continue");
-  }
-
-  /** Power off, and on again. Resolves when it serves again, on the same port. */
-  async crash(downMs = 50) {
-    await this.#ask("POST", "/crash", { down_ms: downMs });
-  }
-
-  /** A clean stop and a start. Resolves when it serves again, on the same port. */
-  async restart() {
-    await this.#ask("POST", "/restart");
-  }
-
-  /** The broker's time passes at once: transactions time out, members are missed, records expire. */
-  async advance(ms) {
-    await this.#ask("POST", "/advance", { ms });
-  }
-
-  /** All members of a consumer group lose their partitions now. */
-  async removeMembers(group) {
-    await this.#ask("POST", `/groups/${encodeURIComponent(group)}/remove`);
-  }
-
-  /** What the broker saw and did last, in order. */
-  events(last = 500_000) {
-    return this.#ask("GET", `/events?last=${last}`);
+    return this.inject("hold", { mark });
   }
 
   /**
-   * Whether it `holds` that the broker was exactly-once, and the program between two topics, too: each record of `read`
-   * has exactly one of its key in `written`. If not, `violations` tell `what` was wrong.
+   * Injects any fault that the control API supports, such as `inject("no-space", { disk: "WriteSync" })`.
+   * @param {string} action
+   * @param {Record<string, string | boolean | undefined>} at the trigger
+   * @param {number} nth
+   * @returns {Promise<Fault>}
    */
-  judge(read, written) {
-    return this.#ask("GET", `/verdict?${new URLSearchParams({ from: read, to: written })}`);
+  async inject(action, at, nth = 1) {
+    const spec = { at, nth, do: action };
+    const { fault } = await this.#request("POST", "/faults", spec);
+    // Released brokers send only `struck`. Newer ones send `fired` as well.
+    const firedWithin = async (ms) => (await this.#request("GET", `/faults/${fault}?wait_ms=${ms}`)).struck;
+    return VerdictBroker.#withDeprecatedAliases({
+      fired: () => firedWithin(0),
+      wait: async (ms = 10_000) => {
+        if (await firedWithin(ms)) return;
+        const recent = formatEvents(await this.events(20)).join("\n");
+        throw new Error(`fault did not fire: ${JSON.stringify(spec)}. Recent broker events:\n${recent}`);
+      },
+    });
   }
 
-  /** Ends it, if it was started here. */
+  /** Resumes everything that a hold has paused. */
+  async resume() {
+    await this.#request("POST", "/continue");
+  }
+
+  /** Simulates a power failure. Resolves when the broker is ready again, on the same port. */
+  async crash(downMs = 50) {
+    await this.#request("POST", "/crash", { down_ms: downMs });
+  }
+
+  /** Shuts the broker down cleanly and starts it. Resolves when it is ready again, on the same port. */
+  async restart() {
+    await this.#request("POST", "/restart");
+  }
+
+  /** Advances the broker's clock immediately: transactions and group sessions time out, and records expire. */
+  async advance(ms) {
+    await this.#request("POST", "/advance", { ms });
+  }
+
+  /** Removes all members of a consumer group. They lose their partitions immediately. */
+  async removeMembers(group) {
+    await this.#request("POST", `/groups/${encodeURIComponent(group)}/remove`);
+  }
+
+  /** Returns the broker's most recent events, oldest first. */
+  events(last = 500_000) {
+    return this.#request("GET", `/events?last=${last}`);
+  }
+
+  /**
+   * Checks that the broker and the application kept exactly-once semantics. Each record in `inputTopic` must have
+   * exactly one record with the same key in `outputTopic`.
+   * @param {string} inputTopic
+   * @param {string} outputTopic
+   * @returns {Promise<CheckResult>}
+   */
+  check(inputTopic, outputTopic) {
+    return this.#request("GET", `/verdict?${new URLSearchParams({ from: inputTopic, to: outputTopic })}`);
+  }
+
+  /** Stops the broker if this object started it. */
   async stop() {
-    const program = this.#process;
-    if (!program || program.exitCode !== null || program.signalCode !== null) return;
-    const ended = new Promise((resolve) => program.once("exit", resolve));
-    program.ref();
-    program.kill();
-    const tooLate = setTimeout(() => program.kill("SIGKILL"), 10_000);
-    await ended;
-    clearTimeout(tooLate);
+    const child = this.#process;
+    if (!child || child.exitCode !== null || child.signalCode !== null) return;
+    const exited = new Promise((resolve) => child.once("exit", resolve));
+    child.ref();
+    child.kill();
+    const killTimer = setTimeout(() => child.kill("SIGKILL"), 10_000);
+    await exited;
+    clearTimeout(killTimer);
   }
 
-  #strike(what, way, api, { client, transactionalId, group, nth }) {
-    return this.order(what, { [way]: api, client, id: transactionalId, group }, nth);
+  #injectForApi(action, direction, api, { client, transactionalId, group, nth }) {
+    return this.inject(action, { [direction]: api, client, id: transactionalId, group }, nth);
   }
 
-  async #ask(method, path, body) {
-    const answer = await fetch(this.#control + path, { method, body: body && JSON.stringify(body) });
-    const text = await answer.text();
-    const known = text && JSON.parse(text);
-    if (!answer.ok) throw new Error(known.error);
-    return known;
+  async #request(method, path, body) {
+    const response = await fetch(this.#control + path, { method, body: body && JSON.stringify(body) });
+    const text = await response.text();
+    const json = text && JSON.parse(text);
+    if (!response.ok) throw new Error(json.error);
+    return json;
+  }
+
+  // Deprecated aliases, kept so that existing tests continue to work.
+
+  /** @deprecated Use {@link loseResponse}. */
+  loseAnswer(/** @type {string} */ api, /** @type {RequestFilter} */ filter = {}) {
+    return this.loseResponse(api, filter);
+  }
+
+  /** @deprecated Use {@link withholdResponse}. */
+  silenceAnswer(/** @type {string} */ api, /** @type {RequestFilter} */ filter = {}) {
+    return this.withholdResponse(api, filter);
+  }
+
+  /** @deprecated Use {@link delayResponse}. */
+  delayAnswer(/** @type {string} */ api, /** @type {number} */ ms, /** @type {RequestFilter} */ filter = {}) {
+    return this.delayResponse(api, ms, filter);
+  }
+
+  /** @deprecated Use {@link reject}. */
+  refuse(/** @type {string} */ api, /** @type {string} */ error, /** @type {RequestFilter} */ filter = {}) {
+    return this.reject(api, error, filter);
+  }
+
+  /** @deprecated Use {@link inject}. */
+  order(/** @type {string} */ action, /** @type {Record<string, string | boolean | undefined>} */ at, nth = 1) {
+    return this.inject(action, at, nth);
+  }
+
+  /** @deprecated Use {@link resume}. */
+  goOn() {
+    return this.resume();
+  }
+
+  /** @deprecated Use {@link check}. */
+  judge(/** @type {string} */ inputTopic, /** @type {string} */ outputTopic) {
+    return this.check(inputTopic, outputTopic);
+  }
+
+  /**
+   * Adds `struck`, the deprecated alias of `fired`.
+   * @param {Omit<Fault, "struck">} fault
+   * @returns {Fault}
+   */
+  static #withDeprecatedAliases(fault) {
+    return { ...fault, struck: fault.fired };
   }
 }
 
-/** The address of its control interface, which it prints when it serves. */
-async function controlOf(program) {
+/**
+ * @deprecated Use {@link RequestFilter}.
+ * @typedef {RequestFilter} Which
+ */
+
+/** Returns the URL of the control API, which the broker prints when it is ready. */
+async function readControlUrl(child) {
   let log = "";
-  program.stderr.setEncoding("utf8").on("data", (text) => (log += text));
-  program.once("error", (error) => (log += error));
-  const tooLate = setTimeout(() => program.kill("SIGKILL"), START_MS);
+  child.stderr.setEncoding("utf8").on("data", (text) => (log += text));
+  child.once("error", (error) => (log += error));
+  const killTimer = setTimeout(() => child.kill("SIGKILL"), START_TIMEOUT_MS);
   try {
-    for await (const line of createInterface(program.stdout)) {
+    for await (const line of createInterface(child.stdout)) {
       const [, control] = line.match(/^control on (\S+)/) ?? [];
       if (control) return control;
     }
-    throw new Error(`verdict did not start:\n${log}`);
+    throw new Error(`verdict failed to start:\n${log}`);
   } finally {
-    clearTimeout(tooLate);
+    clearTimeout(killTimer);
   }
 }
 
-/** A line for each event. */
-function table(events) {
+/** Formats the events, one per line. */
+function formatEvents(events) {
   return events.map(({ number, at_us, event, client = "", api = "", ...rest }) => {
     const at = (at_us / 1e6).toFixed(6).padStart(12);
-    const beside = Object.entries(rest).map(([name, value]) => `${name}=${value}`);
-    return [at, event.padEnd(9), client.padEnd(20), api.padEnd(20), ...beside].join(" ");
+    const details = Object.entries(rest).map(([name, value]) => `${name}=${value}`);
+    return [at, event.padEnd(9), client.padEnd(20), api.padEnd(20), ...details].join(" ");
   });
 }

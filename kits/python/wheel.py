@@ -1,4 +1,4 @@
-"""Puts the program `verdict` into the wheel: the one that `VERDICT_BINARY` names, or one built here with cargo."""
+"""Adds the `verdict` binary to the wheel. Uses `VERDICT_BINARY` if it is set, and otherwise builds with cargo."""
 
 import os
 import subprocess
@@ -9,23 +9,23 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
-class Program(BuildHookInterface[Any]):
+class BinaryBuildHook(BuildHookInterface[Any]):
     """The wheel's build hook."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Adds the program, and says that the wheel is for this kind of machine only."""
-        given = os.environ.get("VERDICT_BINARY")
-        program = Path(given) if given else build(Path(self.root).parents[1])
-        if not program.is_file():
-            raise SystemExit(f"VERDICT_BINARY names no file: {program}")
-        build_data["shared_scripts"] = {str(program.resolve()): "verdict"}
+        """Adds the binary and tags the wheel as platform-specific."""
+        override = os.environ.get("VERDICT_BINARY")
+        binary = Path(override) if override else build(Path(self.root).parents[1])
+        if not binary.is_file():
+            raise SystemExit(f"VERDICT_BINARY is not a file: {binary}")
+        build_data["shared_scripts"] = {str(binary.resolve()): "verdict"}
         build_data["tag"] = "py3-none-" + sysconfig.get_platform().replace("-", "_").replace(".", "_")
 
 
 def build(checkout: Path) -> Path:
-    """Builds the program from the checkout that this folder is a part of."""
+    """Builds the binary from the enclosing checkout."""
     if not (checkout / "Cargo.toml").is_file():
-        raise SystemExit("the broker's source is not here: build from a checkout, or name a broker in VERDICT_BINARY")
+        raise SystemExit("broker source not found: build from a checkout, or set VERDICT_BINARY")
     command = "cargo build --release --locked -p verdict-net-tokio --target-dir target"
     subprocess.run(command.split(), cwd=checkout, check=True)
     return checkout / "target" / "release" / "verdict"

@@ -1,43 +1,43 @@
 import { Kafka, logLevel } from "kafkajs";
 
-/** A client as the tests use it. */
+/** Creates a Kafka client for the tests. */
 export function connect(verdict) {
   return new Kafka({ brokers: [verdict.bootstrapServers], clientId: "test", logLevel: logLevel.NOTHING });
 }
 
-/** A topic of one partition, if there is none. */
+/** Creates a topic with one partition, unless it exists. */
 export function create(verdict, topic) {
-  return ask(verdict, (admin) => admin.createTopics({ topics: [{ topic, numPartitions: 1 }] }));
+  return withAdmin(verdict, (admin) => admin.createTopics({ topics: [{ topic, numPartitions: 1 }] }));
 }
 
-/** The offset up to which a `read_committed` reader may read partition 0. */
-export async function end(verdict, topic) {
-  const [{ offset }] = await ask(verdict, (admin) => admin.fetchTopicOffsets(topic));
+/** Returns the last stable offset of partition 0, up to which a `read_committed` consumer can read. */
+export async function lastStableOffset(verdict, topic) {
+  const [{ offset }] = await withAdmin(verdict, (admin) => admin.fetchTopicOffsets(topic));
   return Number(offset);
 }
 
-/** The values that a `read_committed` reader finds, once there are `count`. */
+/** Reads with `read_committed` until it has `count` values, and returns them. */
 export async function committed(verdict, topic, count) {
   const reader = connect(verdict).consumer({ groupId: "reader" });
   await reader.connect();
   await reader.subscribe({ topic, fromBeginning: true });
-  const found = [];
+  const values = [];
   await new Promise((resolve) => {
     reader.run({
       eachMessage: async ({ message }) => {
-        found.push(message.value.toString());
-        if (found.length === count) resolve();
+        values.push(message.value.toString());
+        if (values.length === count) resolve();
       },
     });
   });
   await reader.disconnect();
-  return found;
+  return values;
 }
 
-async function ask(verdict, question) {
+async function withAdmin(verdict, operation) {
   const admin = connect(verdict).admin();
   await admin.connect();
-  const answer = await question(admin);
+  const result = await operation(admin);
   await admin.disconnect();
-  return answer;
+  return result;
 }

@@ -7,19 +7,21 @@ import { VerdictBroker } from "verdict-broker";
 
 const PAYMENTS = fileURLToPath(new URL("../examples/payments/index.js", import.meta.url));
 
-test("the broken service charges an order again when its commit is not answered", async (t) => {
-  assert.deepEqual(await mistakes(t, "broken"), ["`order-2` was done twice"]);
+test("broken service charges twice when a commit response is lost", async (t) => {
+  const violations = await runAndCheck(t, "broken");
+  assert.equal(violations.length, 1, violations.join("\n"));
+  assert.match(violations[0], /order-2/);
 });
 
-test("the fixed service does not", async (t) => {
-  assert.deepEqual(await mistakes(t, "fixed"), []);
+test("fixed service charges once when a commit response is lost", async (t) => {
+  assert.deepEqual(await runAndCheck(t, "fixed"), []);
 });
 
-async function mistakes(t, which) {
+async function runAndCheck(t, variant) {
   const verdict = await VerdictBroker.for(t);
-  const lost = await verdict.loseAnswer("EndTxn", { client: "payments", nth: 3 });
-  const env = { ...process.env, KAFKA_BOOTSTRAP_SERVERS: verdict.bootstrapServers, PAYMENTS: which };
+  const fault = await verdict.loseResponse("EndTxn", { client: "payments", nth: 3 });
+  const env = { ...process.env, KAFKA_BOOTSTRAP_SERVERS: verdict.bootstrapServers, PAYMENTS: variant };
   await promisify(execFile)(process.execPath, [PAYMENTS], { env, timeout: 60_000 });
-  assert.ok(await lost.struck());
-  return (await verdict.judge("orders", "receipts")).violations.map(({ what }) => what);
+  assert.ok(await fault.fired());
+  return (await verdict.check("orders", "receipts")).violations.map(({ what }) => what);
 }

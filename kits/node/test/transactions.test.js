@@ -1,47 +1,47 @@
-// What happens to a transaction of kafkajs's, and that each of it can be brought about.
+// Injects faults into kafkajs transactions and checks the outcome.
 
 import assert from "node:assert/strict";
 import test from "node:test";
 import { VerdictBroker } from "verdict-broker";
-import { committed, connect, create, end } from "./clients.js";
+import { committed, connect, create, lastStableOffset } from "./clients.js";
 
-test("a commit whose answer is lost fails for kafkajs, and counts", async (t) => {
+test("commit takes effect when the response is lost, although kafkajs reports an error", async (t) => {
   const verdict = await VerdictBroker.for(t);
   const transaction = await begin(t, verdict, "order 1");
-  const lost = await verdict.loseAnswer("EndTxn", { transactionalId: "payments" });
+  const fault = await verdict.loseResponse("EndTxn", { transactionalId: "payments" });
 
   await assert.rejects(transaction.commit(), { name: "KafkaJSConnectionClosedError" });
 
-  await lost.wait();
+  await fault.wait();
   assert.deepEqual(await committed(verdict, "receipts", 1), ["order 1"]);
 });
 
-test("a producer that slept too long is fenced", async (t) => {
+test("producer is fenced after the transaction timeout", async (t) => {
   const verdict = await VerdictBroker.for(t);
   const transaction = await begin(t, verdict, "too late");
 
   await verdict.advance(15 * 60_000);
 
   await assert.rejects(transaction.commit(), { type: /PRODUCER_FENCED|INVALID_PRODUCER_EPOCH/ });
-  // What was aborted is passed over.
+  // The consumer skips the aborted record.
   await (await begin(t, verdict, "in time")).commit();
   assert.deepEqual(await committed(verdict, "receipts", 1), ["in time"]);
 });
 
-test("a commit is decided before readers see it", async (t) => {
+test("commit is invisible until the markers are written", async (t) => {
   const verdict = await VerdictBroker.for(t);
   const transaction = await begin(t, verdict, "order 1");
   const held = await verdict.holdAt("txn.prepare.persisted");
   await transaction.commit();
   await held.wait();
-  assert.equal(await end(verdict, "receipts"), 0);
+  assert.equal(await lastStableOffset(verdict, "receipts"), 0);
 
-  await verdict.goOn();
+  await verdict.resume();
 
   assert.deepEqual(await committed(verdict, "receipts", 1), ["order 1"]);
 });
 
-test("a decided commit survives a crash", async (t) => {
+test("prepared commit survives a crash", async (t) => {
   const verdict = await VerdictBroker.for(t);
   const transaction = await begin(t, verdict, "order 1");
   const held = await verdict.holdAt("txn.prepare.persisted");
@@ -53,22 +53,22 @@ test("a decided commit survives a crash", async (t) => {
   assert.deepEqual(await committed(verdict, "receipts", 1), ["order 1"]);
 });
 
-test("a fault that does not exist is refused with a reason", async (t) => {
+test("fault with an unknown API is rejected", async (t) => {
   const verdict = await VerdictBroker.for(t);
-  await assert.rejects(verdict.loseAnswer("EndTransaction"), /`EndTransaction`/);
+  await assert.rejects(verdict.loseResponse("EndTransaction"), /EndTransaction/);
 });
 
-test("a fault that does not strike is told with what the broker saw", async (t) => {
+test("wait times out with recent events when the fault does not fire", async (t) => {
   const verdict = await VerdictBroker.for(t);
-  const fault = await verdict.loseAnswer("EndTxn");
-  await assert.rejects(fault.wait(100), /did not strike(.|\n)*ready/);
+  const fault = await verdict.loseResponse("EndTxn");
+  await assert.rejects(fault.wait(100), /did not fire(.|\n)*ready/);
 });
 
-test("a broker that cannot start says why", async () => {
+test("startup error names the invalid property", async () => {
   await assert.rejects(VerdictBroker.start({ "num.partitions": "many" }), /num\.partitions/);
 });
 
-/** A transaction with one record in it. */
+/** Begins a transaction and writes one record. */
 async function begin(t, verdict, value) {
   await create(verdict, "receipts");
   const producer = connect(verdict).producer({ transactionalId: "payments", idempotent: true, maxInFlightRequests: 1 });

@@ -1,24 +1,24 @@
-"""Clients as the tests use them."""
+"""Kafka client helpers for the tests."""
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 
 def create(bootstrap_servers: str, topic: str) -> None:
-    """A topic of one partition."""
+    """Creates a topic with one partition."""
     admin = AdminClient({"bootstrap.servers": bootstrap_servers})
     admin.create_topics([NewTopic(topic, 1, 1)])[topic].result()
 
 
 def transactional(bootstrap_servers: str, transactional_id: str) -> Producer:
-    """A producer that can begin its first transaction."""
+    """Returns a producer with transactions initialized."""
     producer = Producer({"bootstrap.servers": bootstrap_servers, "transactional.id": transactional_id})
     producer.init_transactions()
     return producer
 
 
 def committed(bootstrap_servers: str, topic: str, count: int) -> list[str]:
-    """The values that a `read_committed` reader finds in partition 0, as soon as there are `count`."""
+    """Reads partition 0 to its end with `read_committed`, waiting for at least `count` values."""
     reader = Consumer(
         {
             "bootstrap.servers": bootstrap_servers,
@@ -28,12 +28,12 @@ def committed(bootstrap_servers: str, topic: str, count: int) -> list[str]:
         }
     )
     reader.assign([TopicPartition(topic, 0, 0)])
-    found: list[str] = []
+    values: list[str] = []
     while True:
         record = reader.poll(10)
-        assert record is not None, "the end of the partition is an event, too"
+        assert record is not None, "expected a record or an end-of-partition event"
         if not record.error():
-            found.append((record.value() or b"").decode())
-        elif len(found) >= count:
+            values.append((record.value() or b"").decode())
+        elif len(values) >= count:
             reader.close()
-            return found
+            return values

@@ -1,3 +1,3 @@
-"""Nothing but pytest's own way to run tests of a plugin."""
+"""Enables pytester, pytest's fixture for testing plugins."""
 
 pytest_plugins = ["pytester"]

@@ -1,4 +1,4 @@
-"""The mistake of examples/payments is found, and its correction holds."""
+"""The check detects the bug in examples/payments and passes the fixed version."""
 
 import os
 import subprocess
@@ -12,16 +12,18 @@ from verdict_broker import VerdictBroker
 PAYMENTS = Path(__file__).parents[1] / "examples" / "payments"
 
 
-@pytest.mark.parametrize(("which", "mistakes"), [("broken", ["`order-2` was done twice"]), ("fixed", [])])
-def test_an_order_is_charged_again_when_its_commit_is_not_answered(
-    verdict: VerdictBroker, which: str, mistakes: list[str]
+@pytest.mark.parametrize(("variant", "duplicates"), [("broken", ["order-2"]), ("fixed", [])])
+def test_only_broken_service_charges_twice_when_commit_times_out(
+    verdict: VerdictBroker, variant: str, duplicates: list[str]
 ) -> None:
-    silent = verdict.silence_answer("EndTxn", client="payments", nth=3)
+    fault = verdict.withhold_response("EndTxn", client="payments", nth=3)
 
-    environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": verdict.bootstrap_servers, "PAYMENTS": which}
+    environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": verdict.bootstrap_servers, "PAYMENTS": variant}
     subprocess.run([sys.executable, PAYMENTS], env=environment, check=True, timeout=60)
 
-    assert silent.struck
-    judgement = verdict.judge("orders", "receipts")
-    assert [violation.what for violation in judgement.violations] == mistakes
-    assert judgement.holds == (not mistakes)
+    assert fault.fired
+    result = verdict.check("orders", "receipts")
+    assert len(result.violations) == len(duplicates), str(result)
+    for key, violation in zip(duplicates, result.violations, strict=True):
+        assert key in violation.what
+    assert result.holds == (not duplicates)

@@ -1,4 +1,4 @@
-"""What happens to a transaction of librdkafka's, and that each of it can be brought about."""
+"""Injects faults into librdkafka transactions and checks the outcome."""
 
 import pytest
 from clients import committed, create, transactional
@@ -7,20 +7,20 @@ from confluent_kafka import KafkaException
 from verdict_broker import VerdictBroker
 
 
-def test_a_commit_counts_once_when_its_answer_is_lost(verdict: VerdictBroker) -> None:
+def test_commit_applies_once_when_response_is_lost(verdict: VerdictBroker) -> None:
     create(verdict.bootstrap_servers, "receipts")
     producer = transactional(verdict.bootstrap_servers, "payments")
-    lost = verdict.lose_answer("EndTxn", transactional_id="payments")
+    fault = verdict.lose_response("EndTxn", transactional_id="payments")
 
     producer.begin_transaction()
     producer.produce("receipts", "order 1")
     producer.commit_transaction()
 
-    lost.wait()
+    fault.wait()
     assert committed(verdict.bootstrap_servers, "receipts", 1) == ["order 1"]
 
 
-def test_a_producer_that_slept_too_long_is_fenced(verdict: VerdictBroker) -> None:
+def test_producer_is_fenced_after_transaction_timeout(verdict: VerdictBroker) -> None:
     create(verdict.bootstrap_servers, "receipts")
     producer = transactional(verdict.bootstrap_servers, "payments")
     producer.begin_transaction()
@@ -34,7 +34,7 @@ def test_a_producer_that_slept_too_long_is_fenced(verdict: VerdictBroker) -> Non
     assert committed(verdict.bootstrap_servers, "receipts", 0) == []
 
 
-def test_a_commit_is_decided_before_readers_see_it(verdict: VerdictBroker) -> None:
+def test_commit_is_invisible_until_markers_are_written(verdict: VerdictBroker) -> None:
     create(verdict.bootstrap_servers, "receipts")
     producer = transactional(verdict.bootstrap_servers, "payments")
     held = verdict.hold_at("txn.prepare.persisted")
@@ -45,13 +45,13 @@ def test_a_commit_is_decided_before_readers_see_it(verdict: VerdictBroker) -> No
 
     held.wait()
     assert committed(verdict.bootstrap_servers, "receipts", 0) == []
-    verdict.go_on()
-    # A producer can begin when the transaction before is over.
+    verdict.resume()
+    # Initializing a new producer waits for the previous transaction to complete.
     transactional(verdict.bootstrap_servers, "payments")
     assert committed(verdict.bootstrap_servers, "receipts", 1) == ["order 1"]
 
 
-def test_a_decided_commit_survives_a_crash(verdict: VerdictBroker) -> None:
+def test_prepared_commit_survives_crash(verdict: VerdictBroker) -> None:
     create(verdict.bootstrap_servers, "receipts")
     producer = transactional(verdict.bootstrap_servers, "payments")
     held = verdict.hold_at("txn.prepare.persisted")

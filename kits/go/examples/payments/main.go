@@ -1,6 +1,6 @@
-// A payment service: reads `orders`, writes a receipt for each, and ends when all are charged.
+// A payment service: reads `orders`, writes a receipt for each order, and exits when all are charged.
 //
-// It takes its broker from KAFKA_BOOTSTRAP_SERVERS. PAYMENTS=broken makes a mistake that PAYMENTS=fixed does not.
+// KAFKA_BOOTSTRAP_SERVERS sets the broker address. PAYMENTS=broken has a bug that PAYMENTS=fixed corrects.
 package main
 
 import (
@@ -23,14 +23,14 @@ func main() {
 	}
 }
 
-// How every client of this program reaches the broker.
+// options returns the configuration that all clients share.
 func options(clientID string) []kgo.Opt {
 	return []kgo.Opt{
 		kgo.SeedBrokers(os.Getenv("KAFKA_BOOTSTRAP_SERVERS")),
 		kgo.ClientID(clientID),
-		// Asks again soon when an answer is lost.
+		// Retry soon after a lost response.
 		kgo.RequestTimeoutOverhead(2 * time.Second),
-		// Otherwise a connection that ends at its first request is taken for one that wants a password.
+		// Without this, franz-go assumes that a connection closed on its first request requires authentication.
 		kgo.AlwaysRetryEOF(),
 	}
 }

@@ -2,17 +2,18 @@ package main
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	verdict "verdict.example/kits/go"
 )
 
-func TestAnOrderIsChargedAgainWhenItsCommitIsNotAnswered(t *testing.T) {
-	for name, mistakes := range map[string][]string{"broken": {"`order-2` was done twice"}, "fixed": nil} {
+func TestOnlyBrokenServiceChargesTwiceWhenCommitTimesOut(t *testing.T) {
+	for name, duplicates := range map[string][]string{"broken": {"order-2"}, "fixed": nil} {
 		t.Run(name, func(t *testing.T) {
 			broker := verdict.Start(t)
 			t.Setenv("KAFKA_BOOTSTRAP_SERVERS", broker.BootstrapServers)
-			silent := broker.SilenceAnswer(verdict.Call{API: "EndTxn", Client: "payments", Nth: 3})
+			fault := broker.WithholdResponse(verdict.RequestFilter{API: "EndTxn", Client: "payments", Nth: 3})
 
 			end, err := placeOrders(t.Context())
 			if err != nil {
@@ -22,11 +23,11 @@ func TestAnOrderIsChargedAgainWhenItsCommitIsNotAnswered(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			if !silent.Struck() {
-				t.Error("every commit was answered")
+			if !fault.Fired() {
+				t.Error("no commit response was withheld")
 			}
-			if found := broker.Judge("orders", "receipts"); !slices.Equal(found, mistakes) {
-				t.Errorf("found %q and not %q", found, mistakes)
+			if violations := broker.Check("orders", "receipts"); !slices.EqualFunc(violations, duplicates, strings.Contains) {
+				t.Errorf("got violations %q, want one for each of %q", violations, duplicates)
 			}
 		})
 	}

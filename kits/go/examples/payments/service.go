@@ -8,29 +8,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Customers are waiting.
-const commitTime = time.Second
+// A short timeout, because customers are waiting.
+const commitTimeout = time.Second
 
-// Charges all orders up to the offset `end`, each in a transaction of its own: the receipt and the offset in `orders`
-// commit together.
+// run charges all orders up to the offset `end`. Each order has its own transaction, which commits the receipt and the
+// `orders` offset atomically.
 func run(ctx context.Context, end int64, broken bool) error {
-	var adjust []kgo.Opt
+	var extraOptions []kgo.Opt
 	for {
-		failed, err := charge(ctx, end, adjust)
+		failed, err := charge(ctx, end, extraOptions)
 		if failed == nil || err != nil {
 			return err
 		}
-		// `broken` takes a commit without an answer for one that did not happen, and charges the order again. But the
-		// broker may have committed, and only it knows: `fixed` goes on where the group has committed.
+		// The broken version assumes that a commit without a response failed, and charges the order again. The commit
+		// may have succeeded, and only the broker knows, so the fixed version resumes from the committed offset.
 		if broken {
-			adjust = []kgo.Opt{from(failed.Offset)}
+			extraOptions = []kgo.Opt{startAt(failed.Offset)}
 		}
 	}
 }
 
-// Charges orders until all are done, or one fails, which it returns.
-func charge(ctx context.Context, end int64, adjust []kgo.Opt) (*kgo.Record, error) {
-	session, err := newSession(ctx, adjust)
+// charge charges orders until all are done or one fails. It returns the order that failed.
+func charge(ctx context.Context, end int64, extraOptions []kgo.Opt) (*kgo.Record, error) {
+	session, err := newSession(ctx, extraOptions)
 	if err != nil {
 		return nil, err
 	}
@@ -51,31 +51,31 @@ func writeReceipt(ctx context.Context, session *kgo.GroupTransactSession, order 
 		return err
 	}
 	session.Produce(ctx, &kgo.Record{Topic: "receipts", Key: order.Key, Value: order.Value}, nil)
-	ctx, cancel := context.WithTimeout(ctx, commitTime)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	// It has not committed, and has no error, if the group gave the partition to somebody else.
+	// If the partition was reassigned to another consumer, End does not commit and returns no error.
 	_, err := session.End(ctx, kgo.TryCommit)
 	return err
 }
 
-func newSession(ctx context.Context, adjust []kgo.Opt) (*kgo.GroupTransactSession, error) {
+func newSession(ctx context.Context, extraOptions []kgo.Opt) (*kgo.GroupTransactSession, error) {
 	session, err := kgo.NewGroupTransactSession(append(append(options("payments"),
 		kgo.TransactionalID("payments"),
 		kgo.ConsumerGroup("payments"),
 		kgo.ConsumeTopics("orders"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-	), adjust...)...)
+	), extraOptions...)...)
 	if err != nil {
 		return nil, err
 	}
-	// Ends the transaction of the session before, one way or the other.
+	// Requesting a producer ID commits or aborts the previous session's transaction.
 	_, _, err = session.Client().ProducerID(ctx)
 	return session, err
 }
 
-// Begins there, and not where the group has committed.
-func from(offset int64) kgo.Opt {
+// startAt starts consuming at the given offset instead of the group's committed offset.
+func startAt(offset int64) kgo.Opt {
 	return kgo.AdjustFetchOffsetsFn(
 		func(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 			offsets["orders"][0] = kgo.NewOffset().At(offset)
@@ -83,7 +83,7 @@ func from(offset int64) kgo.Opt {
 		})
 }
 
-// The offset of the first order that is not charged, as far as the session has heard.
+// committed returns the offset of the first order that has not been charged, according to the session's cached offsets.
 func committed(session *kgo.GroupTransactSession) int64 {
 	return session.Client().CommittedOffsets()["orders"][0].Offset
 }

@@ -12,7 +12,7 @@ import (
 
 const orders = 5
 
-// Places the orders, and returns the offset behind the last one.
+// placeOrders places the orders and returns the offset after the last one.
 func placeOrders(ctx context.Context) (int64, error) {
 	client, err := kgo.NewClient(options("shop")...)
 	if err != nil {
@@ -23,7 +23,7 @@ func placeOrders(ctx context.Context) (int64, error) {
 	if err == nil {
 		err = created.Error()
 	}
-	// They are there when the answer to an earlier try was lost.
+	// The topics already exist if the response to an earlier attempt was lost.
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return 0, err
 	}

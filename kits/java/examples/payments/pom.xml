@@ -61,7 +61,7 @@
         <version>3.6.1</version>
       </plugin>
       <plugin>
-        <!-- With the libraries beside it, it runs as `java -jar target/payments.jar`. -->
+        <!-- Puts lib/ on the class path, so that `java -jar target/payments.jar` works. -->
         <artifactId>maven-jar-plugin</artifactId>
         <version>3.5.1</version>
         <configuration>

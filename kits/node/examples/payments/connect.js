@@ -1,23 +1,23 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Kafka, logLevel } from "kafkajs";
 
-/** How every client of this program reaches the broker. */
+/** Creates a client with the configuration that all clients share. */
 export function connect(clientId) {
   return new Kafka({
     brokers: process.env.KAFKA_BOOTSTRAP_SERVERS.split(","),
     clientId,
-    // Customers are waiting: no answer may take longer.
+    // A short timeout for each request, because customers are waiting.
     requestTimeout: 1000,
     retry: { initialRetryTime: 50, retries: 10 },
     logLevel: logLevel.NOTHING,
   });
 }
 
-/** Asks until there is an answer: kafkajs gives up when the first one is lost. Only for what may be done twice. */
-export async function insist(ask) {
+/** Retries an idempotent operation until it succeeds. kafkajs gives up if the first response is lost. */
+export async function retry(operation) {
   for (;;) {
     try {
-      return await ask();
+      return await operation();
     } catch (error) {
       console.log(String(error));
       await sleep(100);

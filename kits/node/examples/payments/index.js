@@ -1,15 +1,15 @@
 /**
- * A payment service: reads `orders`, writes a receipt for each, and ends when all are charged.
+ * A payment service: reads `orders`, writes a receipt for each order, and exits when all are charged.
  *
- * It takes its broker from KAFKA_BOOTSTRAP_SERVERS. PAYMENTS=broken makes a mistake that PAYMENTS=fixed does not.
+ * KAFKA_BOOTSTRAP_SERVERS sets the broker address. PAYMENTS=broken has a bug that PAYMENTS=fixed corrects.
  */
 
-import { insist } from "./connect.js";
+import { retry } from "./connect.js";
 import { run } from "./service.js";
 import { placeOrders } from "./shop.js";
 
 const end = await placeOrders();
-// Whoever runs a second time goes on where the group has committed.
-await insist(() => run(end, process.env.PAYMENTS !== "fixed"));
-// kafkajs can forget a connection that it replaced, which would keep this process.
+// A retry resumes from the group's committed offset.
+await retry(() => run(end, process.env.PAYMENTS !== "fixed"));
+// kafkajs can leak a connection that it has replaced, which would keep this process running.
 process.exit();

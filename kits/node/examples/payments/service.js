@@ -1,15 +1,15 @@
-import { connect, insist } from "./connect.js";
+import { connect, retry } from "./connect.js";
 
 const kafka = connect("payments");
 
 /**
- * Charges all orders up to the offset `end`, each in a transaction of its own: the receipt and the offset in `orders`
- * commit together.
+ * Charges all orders up to the offset `end`. Each order has its own transaction, which commits the receipt and the
+ * `orders` offset atomically.
  */
 export async function run(end, broken) {
   let producer = await newProducer();
   if ((await committed()) >= end) return;
-  // kafkajs joins anew when an answer is lost, and waits until the group has missed the member that it was.
+  // After a lost response, kafkajs rejoins as a new member and must wait for its old member's session to time out.
   const consumer = kafka.consumer({ groupId: "payments", maxWaitTimeInMs: 500, sessionTimeout: 6000 });
   await consumer.connect();
   await consumer.subscribe({ topic: "orders", fromBeginning: true });
@@ -22,9 +22,9 @@ export async function run(end, broken) {
       } catch (error) {
         console.log(`payments: ${message.key}: ${error}`);
         await producer.disconnect();
-        // If this function gave up here, kafkajs would hand out the order again.
-        producer = await insist(newProducer);
-        next = broken ? Number(message.offset) : await insist(committed);
+        // If this handler threw here, kafkajs would deliver the order again.
+        producer = await retry(newProducer);
+        next = broken ? Number(message.offset) : await retry(committed);
         consumer.seek({ topic: "orders", partition: 0, offset: String(next) });
       }
       if (next >= end) resolve();
@@ -36,10 +36,10 @@ export async function run(end, broken) {
 }
 
 /**
- * The offset of the first order that is not charged.
+ * Returns the offset of the first order that has not been charged.
  *
- * `broken` takes a commit without an answer for one that did not happen, and charges the order again. But the broker
- * may have committed, and only it knows: `fixed` asks it which orders are done.
+ * The broken version assumes that a commit without a response failed, and charges the order again. The commit may have
+ * succeeded, and only the broker knows, so the fixed version fetches the committed offset.
  */
 async function committed() {
   const admin = kafka.admin();
@@ -57,11 +57,11 @@ async function charge(producer, { key, value, offset }) {
   await transaction.commit();
 }
 
-/** The one that may write receipts. */
+/** Creates the producer that writes receipts. */
 async function newProducer() {
   const producer = kafka.producer({ transactionalId: "payments", idempotent: true, maxInFlightRequests: 1 });
   await producer.connect();
-  // Ends the transaction of the producer before, one way or the other, and fences it.
+  // This fences the previous producer and commits or aborts its transaction.
   await (await producer.transaction()).abort();
   return producer;
 }

@@ -1,6 +1,6 @@
-"""A payment service: reads `orders`, writes a receipt for each, and ends when all are charged.
+"""A payment service: reads `orders`, writes a receipt for each order, and exits when all are charged.
 
-It takes its broker from KAFKA_BOOTSTRAP_SERVERS. PAYMENTS=broken makes a mistake that PAYMENTS=fixed does not.
+KAFKA_BOOTSTRAP_SERVERS sets the broker address. PAYMENTS=broken has a bug that PAYMENTS=fixed corrects.
 """
 
 import os

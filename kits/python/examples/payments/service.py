@@ -1,10 +1,10 @@
-"""Charges each order in a transaction of its own: the receipt and the offset in `orders` commit together."""
+"""Charges each order in its own transaction, which commits the receipt and the `orders` offset atomically."""
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 from settings import settings
 
-# Customers are waiting: no call takes longer.
-PATIENCE_S = 1.0
+# A short timeout for each call, because customers are waiting.
+TIMEOUT_S = 1.0
 
 
 def run(end: int, broken: bool) -> None:
@@ -30,18 +30,18 @@ def run(end: int, broken: bool) -> None:
             charge(producer, consumer, order, offset)
             next_offset = offset + 1
         except KafkaException as error:
-            print(f"payments: the order at {offset}: {error}")
-            # Ends the transaction of the producer before, one way or the other.
+            print(f"payments: failed to charge the order at offset {offset}: {error}")
+            # Initializing a new producer commits or aborts the previous producer's transaction.
             producer = new_producer()
             next_offset = offset if broken else committed(consumer)
-            go_to(consumer, next_offset)
+            seek(consumer, next_offset)
     consumer.close()
 
 
-# `broken` takes a commit without an answer for one that did not happen, and charges the order again. But the broker may
-# have committed, and only it knows: `fixed` asks it which orders are done.
+# The broken version assumes that a commit without a response failed, and charges the order again. The commit may have
+# succeeded, and only the broker knows, so the fixed version fetches the committed offset.
 def committed(consumer: Consumer) -> int:
-    """The offset of the first order that is not charged."""
+    """Returns the offset of the first order that has not been charged."""
     [orders] = consumer.committed([TopicPartition("orders", 0)])
     return max(orders.offset, 0)
 
@@ -51,21 +51,21 @@ def charge(producer: Producer, consumer: Consumer, order: Message, offset: int) 
     producer.begin_transaction()
     producer.produce("receipts", key=order.key(), value=order.value())
     position = TopicPartition("orders", 0, offset + 1)
-    producer.send_offsets_to_transaction([position], consumer.consumer_group_metadata(), PATIENCE_S)
-    producer.commit_transaction(PATIENCE_S)
+    producer.send_offsets_to_transaction([position], consumer.consumer_group_metadata(), TIMEOUT_S)
+    producer.commit_transaction(TIMEOUT_S)
 
 
 def new_producer() -> Producer:
-    """The one that may write receipts: it fences any before it."""
+    """Creates the producer that writes receipts, and fences any previous instance."""
     producer = Producer({**settings("payments"), "transactional.id": "payments"})
     producer.init_transactions()
     return producer
 
 
-def go_to(consumer: Consumer, offset: int) -> None:
-    """Reads on from there."""
+def seek(consumer: Consumer, offset: int) -> None:
+    """Continues consuming from `offset`."""
     try:
         consumer.seek(TopicPartition("orders", 0, offset))
     except KafkaException:
-        # The group has taken the partition away, and gives it again at the committed offset.
+        # The partition was revoked. After it is reassigned, the consumer resumes from the committed offset.
         pass

@@ -1,16 +1,16 @@
-"""How the clients of this program reach the broker."""
+"""Client configuration."""
 
 import os
 
 
 def settings(client_id: str) -> dict[str, str | int | float | bool]:
-    """Settings that every client begins with."""
+    """Returns the configuration that all clients share."""
     return {
         "bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"],
         "client.id": client_id,
-        # Asks again when an answer is lost, instead of standing still for a minute.
+        # Retry soon after a lost response instead of blocking for a minute.
         "socket.timeout.ms": 2000,
-        # Otherwise librdkafka 2.16 can forget its only broker in the middle of `send_offsets_to_transaction`, when that
-        # one restarts, and never returns.
+        # Without this, if the only broker restarts during `send_offsets_to_transaction`, librdkafka 2.16 can remove it
+        # from its broker list and the call never returns.
         "metadata.recovery.strategy": "none",
     }

@@ -8,24 +8,24 @@ ORDERS = 5
 
 
 def place_orders() -> int:
-    """Returns the offset behind the last one."""
+    """Places the orders and returns the offset after the last one."""
     admin = AdminClient(settings("shop"))
     for created in admin.create_topics([NewTopic("orders", 1, 1), NewTopic("receipts", 1, 1)]).values():
         try:
             created.result()
         except KafkaException as error:
-            # They are there when the answer to an earlier try was lost.
+            # The topics already exist if the response to an earlier attempt was lost.
             print(f"shop: {error}")
 
-    ends = []
+    end_offsets = []
 
-    def placed(error: object, order: Message) -> None:
+    def on_delivery(error: object, order: Message) -> None:
         if error is not None:
-            raise SystemExit(f"no order placed: {error}")
-        ends.append((order.offset() or 0) + 1)
+            raise SystemExit(f"failed to place an order: {error}")
+        end_offsets.append((order.offset() or 0) + 1)
 
     producer = Producer({**settings("shop"), "enable.idempotence": True})
     for number in range(ORDERS):
-        producer.produce("orders", key=f"order-{number}", value="12.50", on_delivery=placed)
+        producer.produce("orders", key=f"order-{number}", value="12.50", on_delivery=on_delivery)
     producer.flush()
-    return max(ends)
+    return max(end_offsets)

@@ -1,12 +1,14 @@
-"""A Kafka broker for tests, which loses answers, crashes and fences when it is told to.
+"""A Kafka broker for tests that can lose responses, crash and fence producers on demand.
 
-With pytest, a test that takes `verdict` gets a `VerdictBroker` of its own. Elsewhere `VerdictBroker.start()` is one.
+With pytest, the `verdict` fixture gives each test its own `VerdictBroker`. Without pytest, use `VerdictBroker.start()`.
 """
 
 from .broker import VerdictBroker
+from .check_result import CheckResult, Violation
 from .control import VerdictError
 from .events import Event
 from .fault import Fault
-from .judgement import Judgement, Violation
+from .judgement import Judgement
+from .request_filter import RequestFilter
 
-__all__ = ["Event", "Fault", "Judgement", "VerdictBroker", "VerdictError", "Violation"]
+__all__ = ["CheckResult", "Event", "Fault", "Judgement", "RequestFilter", "VerdictBroker", "VerdictError", "Violation"]

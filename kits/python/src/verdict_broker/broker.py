@@ -1,124 +1,118 @@
-"""The broker, with a verb for everything that can happen to it."""
+"""The test broker and its fault injection methods."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, TypedDict
+from typing import TYPE_CHECKING
 from urllib.parse import quote, urlencode
 
-from . import events, judgement
+from . import check_result, events
+from ._deprecated import BrokerAliases, Which
+from .check_result import CheckResult
 from .control import Control
 from .events import Event
 from .fault import Fault
-from .judgement import Judgement
 from .process import Process
+from .request_filter import RequestFilter
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-
-class Which(TypedDict, total=False):
-    """Which request is meant; any, if nothing is said."""
-
-    client: str
-    """The `client.id`."""
-    transactional_id: str
-    group: str
-    nth: int
-    """3 lets two of them pass first."""
-    after: str
-    """Counts only what comes after the broker has passed this point ("txn.prepare.persisted")."""
+__all__ = ["VerdictBroker", "Which"]
 
 
-class VerdictBroker(AbstractContextManager["VerdictBroker"]):
-    """A Kafka broker of its own, empty at first. All times are in seconds."""
+class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
+    """A dedicated Kafka broker that starts empty. All durations are in seconds."""
 
     def __init__(self, control: str, process: Process | None = None) -> None:
-        """One that is there already, by the address of its control interface."""
+        """Connects to a running broker. `control` is the URL of its control API."""
         self._process = process
         self._control = Control(control)
         self.bootstrap_servers: str = self._control.get("/broker")["bootstrap_servers"]
-        """Where clients find it."""
+        """The value for the clients' `bootstrap.servers`."""
 
     @classmethod
     def start(cls, settings: Mapping[str, str] | None = None) -> VerdictBroker:
-        """Starts one, with settings by their Kafka names. Use it in a `with`, or call `stop()`."""
+        """Starts a broker with the given Kafka properties. Use it as a context manager, or call `stop()`."""
         process = Process(settings or {})
         return cls(process.control, process)
 
-    def lose_answer(self, api: str, **which: Unpack[Which]) -> Fault:
-        """The broker does what `api` ("EndTxn") asks, and its answer is lost with the connection."""
-        return self.order("drop", response=api, **which)
+    def lose_response(self, api: str, **filters: Unpack[RequestFilter]) -> Fault:
+        """Handles a request of `api`, such as "EndTxn", then closes the connection without responding."""
+        return self.inject("drop", response=api, **filters)
 
-    def silence_answer(self, api: str, **which: Unpack[Which]) -> Fault:
-        """The answer is lost, and the connection stays and says nothing more: the client runs into its timeout."""
-        return self.order("silence", response=api, **which)
+    def withhold_response(self, api: str, **filters: Unpack[RequestFilter]) -> Fault:
+        """Handles the request, then sends nothing more on the connection. It stays open, so the client times out."""
+        return self.inject("silence", response=api, **filters)
 
-    def lose_request(self, api: str, **which: Unpack[Which]) -> Fault:
-        """The request is lost with the connection, before the broker has seen it."""
-        return self.order("drop", request=api, **which)
+    def lose_request(self, api: str, **filters: Unpack[RequestFilter]) -> Fault:
+        """Closes the connection before the broker handles the request."""
+        return self.inject("drop", request=api, **filters)
 
-    def delay_answer(self, api: str, seconds: float, **which: Unpack[Which]) -> Fault:
-        """The answer comes so much later."""
-        return self.order(f"delay {_ms(seconds)}", response=api, **which)
+    def delay_response(self, api: str, seconds: float, **filters: Unpack[RequestFilter]) -> Fault:
+        """Delays the response by `seconds`."""
+        return self.inject(f"delay {_ms(seconds)}", response=api, **filters)
 
-    def refuse(self, api: str, error: str, **which: Unpack[Which]) -> Fault:
-        """The broker does nothing and answers `error` ("NOT_COORDINATOR")."""
-        return self.order(f"refuse {error}", request=api, **which)
+    def reject(self, api: str, error: str, **filters: Unpack[RequestFilter]) -> Fault:
+        """Responds with `error`, such as "NOT_COORDINATOR", without handling the request."""
+        return self.inject(f"refuse {error}", request=api, **filters)
 
     def hold_at(self, mark: str, *, nth: int = 1) -> Fault:
-        """The broker stands still when it comes to a point ("txn.prepare.persisted"), until `go_on()`."""
-        return self.order("hold", mark=mark, nth=nth)
+        """Pauses the broker at `mark`, a named point in its code such as "txn.prepare.persisted", until `resume()`."""
+        return self.inject("hold", mark=mark, nth=nth)
 
-    def order(self, do: str, *, nth: int = 1, transactional_id: str | None = None, **at: str | bool | None) -> Fault:
-        """Any fault of the control interface, such as `order("no-space", disk="WriteSync")`."""
-        where = {name: value for name, value in {**at, "id": transactional_id}.items() if value is not None}
-        order = {"at": where, "nth": nth, "do": do}
-        return Fault(self._control, self._control.post("/faults", order)["fault"], order)
+    def inject(
+        self, action: str, *, nth: int = 1, transactional_id: str | None = None, **at: str | bool | None
+    ) -> Fault:
+        """Injects any fault that the control API supports, such as `inject("no-space", disk="WriteSync")`."""
+        trigger = {name: value for name, value in {**at, "id": transactional_id}.items() if value is not None}
+        spec = {"at": trigger, "nth": nth, "do": action}
+        return Fault(self._control, self._control.post("/faults", spec)["fault"], spec)
 
-    def go_on(self) -> None:
-        """What is held goes on."""
+    def resume(self) -> None:
+        """Resumes everything that a hold has paused."""
         self._control.post("/continue")
 
     def crash(self, down: float = 0.05) -> None:
-        """Power off, and on again after `down` seconds. Returns when it serves again, on the same port."""
+        """Simulates a power failure of `down` seconds. Returns when the broker is ready again, on the same port."""
         self._control.post("/crash", {"down_ms": _ms(down)})
 
     def restart(self) -> None:
-        """A clean stop and a start. Returns when it serves again, on the same port."""
+        """Shuts the broker down cleanly and starts it. Returns when it is ready again, on the same port."""
         self._control.post("/restart")
 
     def advance(self, *, seconds: float = 0.0, minutes: float = 0.0) -> None:
-        """The broker's time passes at once: transactions time out, members are missed, records expire."""
+        """Advances the broker's clock immediately: transactions and group sessions time out, and records expire."""
         self._control.post("/advance", {"ms": _ms(seconds + 60 * minutes)})
 
     def remove_members(self, group: str) -> None:
-        """All members of a consumer group lose their partitions now."""
+        """Removes all members of a consumer group. They lose their partitions immediately."""
         self._control.post(f"/groups/{quote(group, safe='')}/remove")
 
     def events(self) -> list[Event]:
-        """What the broker saw and did so far, in order."""
+        """Returns the broker's events so far, oldest first."""
         return events.read(self._control, last=500_000)
 
     def history(self) -> str:
-        """Everything, for `verdict-sim judge`."""
-        return self._control.ask("GET", "/history", None)
+        """Returns the complete history, as input for `verdict-sim judge`."""
+        return self._control.request("GET", "/history", None)
 
-    def judge(self, read: str | None = None, written: str | None = None) -> Judgement:
-        """Whether the broker was exactly-once; with two topics, whether the program between them was, too.
+    def check(self, input_topic: str | None = None, output_topic: str | None = None) -> CheckResult:
+        """Checks that the broker kept exactly-once semantics.
 
-        It was, if each record of `read` has exactly one of its key in `written`.
+        If both topics are given, also checks the application: each record in `input_topic` must have exactly one record
+        with the same key in `output_topic`.
         """
-        topics = {"from": read, "to": written} if read and written else {}
-        return judgement.read(self._control.get(f"/verdict?{urlencode(topics)}"))
+        topics = {"from": input_topic, "to": output_topic} if input_topic and output_topic else {}
+        return check_result.parse(self._control.get(f"/verdict?{urlencode(topics)}"))
 
     def log(self) -> str:
-        """What the broker logged, if it was started here."""
+        """Returns the broker's log, or an empty string if this object did not start the broker."""
         return self._process.log() if self._process else ""
 
     def stop(self) -> None:
-        """Ends it, if it was started here."""
+        """Stops the broker if this object started it."""
         if self._process:
             self._process.stop()
 

@@ -1,4 +1,4 @@
-"""The HTTP interface of one broker."""
+"""The HTTP client for a broker's control API."""
 
 import json
 import urllib.error
@@ -6,51 +6,55 @@ import urllib.request
 from http.client import HTTPException
 from typing import Any
 
-# Above what a broker may take to answer, which is at most a restart.
-PATIENCE_S = 60.0
+from ._deprecated import PATIENCE_S, ControlAliases
 
-# A proxy of the machine's has no business between a test and its broker.
-_direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+__all__ = ["PATIENCE_S", "REQUEST_TIMEOUT_S", "Control", "VerdictError"]
+
+# Longer than the slowest control request, which is a restart.
+REQUEST_TIMEOUT_S = 60.0
+
+# Connect directly to the broker, ignoring any system proxy.
+_opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 class VerdictError(Exception):
-    """The broker refused what it was told, or is gone."""
+    """The broker rejected a control request or is unreachable."""
 
 
-class Control:
-    """Asks one broker."""
+class Control(ControlAliases):
+    """Sends control requests to one broker."""
 
     def __init__(self, url: str) -> None:
         self._url = url
 
     def get(self, path: str, wait_s: float = 0.0) -> Any:
-        """The JSON at `path`, which may take `wait_s` longer."""
-        return json.loads(self.ask("GET", path, None, wait_s))
+        """Sends a GET request and returns the parsed JSON response. `wait_s` extends the timeout."""
+        return json.loads(self.request("GET", path, None, wait_s))
 
     def post(self, path: str, body: object = None) -> Any:
-        """The JSON that `path` answers to `body`."""
-        return json.loads(self.ask("POST", path, body) or "null")
+        """Sends a POST request and returns the parsed JSON response."""
+        return json.loads(self.request("POST", path, body) or "null")
 
     def delete(self, path: str) -> None:
-        """Removes what is at `path`."""
-        self.ask("DELETE", path, None)
+        """Sends a DELETE request."""
+        self.request("DELETE", path, None)
 
-    def ask(self, method: str, path: str, body: object, wait_s: float = 0.0) -> str:
-        """The text that `path` answers."""
+    def request(self, method: str, path: str, body: object, wait_s: float = 0.0) -> str:
+        """Sends a request and returns the response body."""
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self._url + path, data, {"Content-Type": "application/json"}, method=method)
         try:
-            with _direct.open(request, timeout=PATIENCE_S + wait_s) as answer:
-                text: str = answer.read().decode()
+            with _opener.open(request, timeout=REQUEST_TIMEOUT_S + wait_s) as response:
+                text: str = response.read().decode()
                 return text
-        except urllib.error.HTTPError as refusal:
-            with refusal:
-                raise VerdictError(_reason(refusal.read().decode(errors="replace"))) from None
+        except urllib.error.HTTPError as http_error:
+            with http_error:
+                raise VerdictError(_error_message(http_error.read().decode(errors="replace"))) from None
         except (OSError, HTTPException) as error:
-            raise VerdictError(f"the broker does not answer: {error}") from error
+            raise VerdictError(f"no response from the broker: {error}") from error
 
 
-def _reason(body: str) -> str:
+def _error_message(body: str) -> str:
     try:
         return str(json.loads(body)["error"])
     except (ValueError, KeyError, TypeError):

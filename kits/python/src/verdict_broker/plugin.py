@@ -1,4 +1,4 @@
-"""The fixture `verdict` for pytest, and what the broker saw last in the report of a test that failed."""
+"""The pytest plugin: provides the `verdict` fixture and adds recent broker events to failure reports."""
 
 import os
 from collections.abc import Generator, Iterator
@@ -10,20 +10,20 @@ from .broker import VerdictBroker
 from .control import VerdictError
 
 _BROKER = pytest.StashKey[VerdictBroker]()
-_LAST = 40
+_REPORTED_EVENTS = 40
 
 
 @pytest.fixture
 def verdict_settings() -> dict[str, str]:
-    """Settings of the fixture `verdict`, by their Kafka names. Define your own fixture of this name."""
+    """Kafka properties for the `verdict` fixture. Override this fixture to configure the broker."""
     return {}
 
 
 @pytest.fixture
 def verdict(request: pytest.FixtureRequest, verdict_settings: dict[str, str]) -> Iterator[VerdictBroker]:
-    """A Kafka broker for this test alone, or that of `verdict rehearse`, which runs the tests."""
-    rehearsed = os.environ.get("VERDICT_CONTROL")
-    with VerdictBroker(rehearsed) if rehearsed else VerdictBroker.start(verdict_settings) as broker:
+    """A dedicated Kafka broker for the test. Under `verdict rehearse`, the broker that the command started."""
+    control_url = os.environ.get("VERDICT_CONTROL")
+    with VerdictBroker(control_url) if control_url else VerdictBroker.start(verdict_settings) as broker:
         request.node.stash[_BROKER] = broker
         yield broker
 
@@ -32,17 +32,17 @@ def verdict(request: pytest.FixtureRequest, verdict_settings: dict[str, str]) ->
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Adds what the broker saw."""
+    """Adds the broker's recent events to the report of a failed test."""
     report = yield
     broker = item.stash.get(_BROKER, None)
     if broker is not None and report.when == "call" and report.failed:
-        report.sections.append(("what Verdict saw last", _story(broker)))
+        report.sections.append(("recent Verdict events", _recent_events(broker)))
     return report
 
 
-def _story(broker: VerdictBroker) -> str:
+def _recent_events(broker: VerdictBroker) -> str:
     try:
-        return events.table(broker.events()[-_LAST:])
+        return events.table(broker.events()[-_REPORTED_EVENTS:])
     except VerdictError as error:
-        # The test's own failure counts, whatever became of the broker.
-        return f"nothing to be had: {error}\n{broker.log()}"
+        # An unreachable broker must not hide the test's own failure.
+        return f"failed to fetch events: {error}\n{broker.log()}"

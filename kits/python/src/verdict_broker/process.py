@@ -1,4 +1,4 @@
-"""The process of one broker."""
+"""Starting and stopping the broker process."""
 
 import re
 import subprocess
@@ -8,53 +8,55 @@ from threading import Timer
 
 from . import program
 
-# Serving takes a few milliseconds. Who waits longer waits for something that won't come.
+# Timeouts in seconds. Startup normally takes a few milliseconds, so a broker that exceeds this limit is stuck.
 START_S = 30
 STOP_S = 10
 
 
 class Process:
-    """`verdict serve` with a control interface, on free ports, keeping nothing."""
+    """A `verdict serve` process with the control API enabled. It uses free ports and persists no data."""
 
     def __init__(self, settings: Mapping[str, str]) -> None:
-        """Starts it, and returns when it serves."""
+        """Starts the broker and waits until it is ready."""
         self._log = tempfile.TemporaryFile("w+", errors="replace")  # noqa: SIM115
         command = [program.find(), "serve", "--ephemeral", "--listen", "127.0.0.1:0", "--control", "127.0.0.1:0"]
-        # Our end closes with this process, however that ends.
+        # The pipe closes when this process exits for any reason, which stops the broker.
         command.append("--until-stdin-closes")
         for name, value in settings.items():
             command += ["-o", f"{name}={value}"]
         self._process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log, text=True
         )
-        too_late = Timer(START_S, self._process.kill)
-        too_late.start()
+        kill_timer = Timer(START_S, self._process.kill)
+        kill_timer.start()
         try:
-            self._address("verdict listens on ")
-            self.control = self._address("control on ")
+            self._read_address("verdict listens on ")
+            self.control = self._read_address("control on ")
         except BaseException:
             self.stop()
             raise
         finally:
-            too_late.cancel()
+            kill_timer.cancel()
 
-    def _address(self, says: str) -> str:
-        assert self._process.stdout is not None, "it is a pipe"
+    def _read_address(self, prefix: str) -> str:
+        assert self._process.stdout is not None, "stdout must be a pipe"
         line = self._process.stdout.readline()
-        found = re.match(re.escape(says) + r"(\S+)", line)
-        if found is None:
+        match = re.match(re.escape(prefix) + r"(\S+)", line)
+        if match is None:
             self._process.kill()
             self._process.wait()
-            raise RuntimeError(f"verdict said {line!r} and not {says!r}.\n{self.log()}")
-        return found[1]
+            raise RuntimeError(
+                f"verdict failed to start: expected a line starting with {prefix!r}, got {line!r}\n{self.log()}"
+            )
+        return match[1]
 
     def log(self) -> str:
-        """What it logged so far."""
+        """Returns the broker's log so far."""
         self._log.seek(0)
         return self._log.read()
 
     def stop(self) -> None:
-        """Ends it; a second time does nothing."""
+        """Stops the broker. Further calls have no effect."""
         if self._log.closed:
             return
         self._process.terminate()

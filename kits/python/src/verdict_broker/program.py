@@ -1,4 +1,4 @@
-"""Where the program `verdict` is."""
+"""Locating the `verdict` binary."""
 
 import os
 import shutil
@@ -7,20 +7,20 @@ from pathlib import Path
 
 
 def find() -> str:
-    """What `VERDICT_BINARY` names, else the program that came with this package, else one on the PATH."""
-    given = os.environ.get("VERDICT_BINARY")
-    if given:
-        return given
-    for folder in (
+    """Returns the binary's path. Tries `VERDICT_BINARY`, the binary installed with this package, then `PATH`."""
+    override = os.environ.get("VERDICT_BINARY")
+    if override:
+        return override
+    for directory in (
         sysconfig.get_path("scripts"),
         sysconfig.get_path("scripts", scheme=sysconfig.get_preferred_scheme("user")),
         # pip install --target
         str(Path(__file__).parents[1] / "bin"),
     ):
-        program = Path(folder, "verdict")
-        if program.is_file():
-            return str(program)
+        binary = Path(directory, "verdict")
+        if binary.is_file():
+            return str(binary)
     on_path = shutil.which("verdict")
     if on_path is None:
-        raise FileNotFoundError("no program `verdict`: install this package from a wheel, or set VERDICT_BINARY")
+        raise FileNotFoundError("`verdict` binary not found: install this package from a wheel, or set VERDICT_BINARY")
     return on_path

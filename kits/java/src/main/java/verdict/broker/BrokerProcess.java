@@ -12,14 +12,14 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
-/** The process of one broker: {@code verdict serve} with a control interface, on free ports, keeping nothing. */
+/** A {@code verdict serve} process with the control API enabled. It uses free ports and persists no data. */
 final class BrokerProcess implements AutoCloseable {
-    /** Serving takes a few milliseconds. Who waits longer waits for something that won't come. */
-    private static final int START_S = 30;
+    /** Startup normally takes a few milliseconds, so a broker that exceeds this limit is stuck. */
+    private static final int START_TIMEOUT_S = 30;
 
-    private static final int STOP_S = 10;
+    private static final int STOP_TIMEOUT_S = 10;
 
-    /** The address of its control interface. */
+    /** The URL of the control API. */
     final String control;
 
     private final Process process;
@@ -27,8 +27,8 @@ final class BrokerProcess implements AutoCloseable {
     private volatile boolean started;
 
     BrokerProcess(Map<String, String> settings) {
-        List<String> command = new ArrayList<>(List.of(Program.find().toString(), "serve", "--ephemeral"));
-        // Our end of its stdin closes with this JVM, however that ends.
+        List<String> command = new ArrayList<>(List.of(BrokerBinary.find().toString(), "serve", "--ephemeral"));
+        // The stdin pipe closes when this JVM exits for any reason, which stops the broker.
         command.addAll(List.of("--listen", "127.0.0.1:0", "--control", "127.0.0.1:0", "--until-stdin-closes"));
         settings.forEach((name, value) -> command.addAll(List.of("-o", name + "=" + value)));
         try {
@@ -38,10 +38,10 @@ final class BrokerProcess implements AutoCloseable {
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
-        CompletableFuture.delayedExecutor(START_S, TimeUnit.SECONDS).execute(this::killUnlessStarted);
-        BufferedReader says = process.inputReader(StandardCharsets.UTF_8);
-        address(says, "verdict listens on ");
-        control = address(says, "control on ");
+        CompletableFuture.delayedExecutor(START_TIMEOUT_S, TimeUnit.SECONDS).execute(this::killUnlessStarted);
+        BufferedReader stdout = process.inputReader(StandardCharsets.UTF_8);
+        readAddress(stdout, "verdict listens on ");
+        control = readAddress(stdout, "control on ");
         started = true;
     }
 
@@ -51,22 +51,23 @@ final class BrokerProcess implements AutoCloseable {
         }
     }
 
-    private String address(BufferedReader says, String prefix) {
+    private String readAddress(BufferedReader stdout, String prefix) {
         String line = null;
         try {
-            line = says.readLine();
+            line = stdout.readLine();
         } catch (IOException error) {
-            // As if it had said nothing.
+            // Treat a read error as the end of the output.
         }
         if (line == null || !line.startsWith(prefix)) {
-            String why = log();
+            String stderr = log();
             close();
-            throw new VerdictException("verdict said " + line + " and not \"" + prefix + "\".\n" + why);
+            throw new VerdictException(
+                    "verdict failed to start: expected \"" + prefix + "...\", got " + line + "\n" + stderr);
         }
         return line.substring(prefix.length()).split(" ")[0];
     }
 
-    /** What it logged so far. */
+    /** Returns the broker's log so far. */
     String log() {
         try {
             return Files.readString(log);
@@ -79,7 +80,7 @@ final class BrokerProcess implements AutoCloseable {
     public void close() {
         process.destroy();
         try {
-            process.waitFor(STOP_S, TimeUnit.SECONDS);
+            process.waitFor(STOP_TIMEOUT_S, TimeUnit.SECONDS);
         } catch (InterruptedException error) {
             Thread.currentThread().interrupt();
         }

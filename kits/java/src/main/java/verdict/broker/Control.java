@@ -10,12 +10,12 @@ import java.net.http.HttpResponse.BodyHandlers;
 import java.time.Duration;
 import java.util.Map;
 
-/** The HTTP interface of one broker. */
+/** The HTTP client for a broker's control API. */
 final class Control {
-    /** Above what a broker may take to answer, which is at most a restart. */
-    private static final Duration PATIENCE = Duration.ofSeconds(60);
+    /** Longer than the slowest control request, which is a restart. */
+    private static final Duration REQUEST_TIMEOUT = Duration.ofSeconds(60);
 
-    /** A proxy of the machine's has no business between a test and its broker. */
+    /** Connects directly to the broker, ignoring any system proxy. */
     private static final HttpClient CLIENT =
             HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).proxy(HttpClient.Builder.NO_PROXY).build();
 
@@ -25,34 +25,34 @@ final class Control {
         this.url = url;
     }
 
-    /** The JSON at a path, which may take {@code longer}. */
-    Object get(String path, Duration longer) {
-        return Json.read(ask("GET", path, null, longer));
+    /** Sends a GET request and returns the parsed JSON response. {@code extraWait} extends the timeout. */
+    Object get(String path, Duration extraWait) {
+        return Json.read(request("GET", path, null, extraWait));
     }
 
-    /** The JSON that a path answers to {@code body}. */
+    /** Sends a POST request and returns the parsed JSON response. */
     Map<String, Object> post(String path, Map<String, Object> body) {
-        return Json.object(Json.read(ask("POST", path, body, Duration.ZERO)));
+        return Json.object(Json.read(request("POST", path, body, Duration.ZERO)));
     }
 
-    /** The text that a path answers. */
-    String ask(String method, String path, Map<String, Object> body, Duration longer) {
+    /** Sends a request and returns the response body. */
+    String request(String method, String path, Map<String, Object> body, Duration extraWait) {
         HttpRequest request = HttpRequest.newBuilder(URI.create(url + path))
-                .timeout(PATIENCE.plus(longer))
+                .timeout(REQUEST_TIMEOUT.plus(extraWait))
                 .method(method, body == null ? BodyPublishers.noBody() : BodyPublishers.ofString(Json.write(body)))
                 .build();
-        HttpResponse<String> answer;
+        HttpResponse<String> response;
         try {
-            answer = CLIENT.send(request, BodyHandlers.ofString());
+            response = CLIENT.send(request, BodyHandlers.ofString());
         } catch (IOException error) {
-            throw new VerdictException("the broker does not answer", error);
+            throw new VerdictException("no response from the broker", error);
         } catch (InterruptedException error) {
             Thread.currentThread().interrupt();
-            throw new VerdictException("interrupted", error);
+            throw new VerdictException("interrupted while waiting for the broker", error);
         }
-        if (answer.statusCode() >= 400) {
-            throw new VerdictException(String.valueOf(Json.object(Json.read(answer.body())).get("error")));
+        if (response.statusCode() >= 400) {
+            throw new VerdictException(String.valueOf(Json.object(Json.read(response.body())).get("error")));
         }
-        return answer.body();
+        return response.body();
     }
 }

@@ -7,20 +7,20 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 
-/** What the broker saw, for programs and for people. */
+/** Fetches and formats broker events. */
 final class Events {
-    private static final Set<String> NOT_BESIDE = Set.of("number", "at_us", "event", "client", "api");
+    private static final Set<String> COMMON_FIELDS = Set.of("number", "at_us", "event", "client", "api");
 
     private Events() {}
 
-    /** So many of the last ones, in order. */
+    /** Returns the {@code last} most recent events, oldest first. */
     static List<Map<String, Object>> read(Control control, int last) {
         List<Map<String, Object>> events = new ArrayList<>();
         Json.array(control.get("/events?last=" + last, Duration.ZERO)).forEach(event -> events.add(Json.object(event)));
         return events;
     }
 
-    /** A line for each. */
+    /** Formats the events, one per line. */
     static String table(List<Map<String, Object>> events) {
         StringBuilder out = new StringBuilder();
         for (Map<String, Object> event : events) {
@@ -28,7 +28,7 @@ final class Events {
             Object client = event.getOrDefault("client", "");
             Object api = event.getOrDefault("api", "");
             out.append(String.format(Locale.ROOT, "%12.6f %-9s %-20s %-20s", atS, event.get("event"), client, api));
-            event.forEach((name, value) -> out.append(NOT_BESIDE.contains(name) ? "" : " " + name + "=" + value));
+            event.forEach((name, value) -> out.append(COMMON_FIELDS.contains(name) ? "" : " " + name + "=" + value));
             out.append('\n');
         }
         return out.toString();

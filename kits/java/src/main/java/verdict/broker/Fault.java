@@ -3,50 +3,51 @@ package verdict.broker;
 import java.time.Duration;
 import java.util.Map;
 
-/** A fault that was ordered. It strikes once, at the moment that it was ordered for. */
-public final class Fault {
-    private static final int LAST = 20;
+/** An injected fault. It fires once, when its trigger matches. */
+public final class Fault extends DeprecatedAliases.FaultMethods {
+    private static final int REPORTED_EVENTS = 20;
 
     private final Control control;
     private final String path;
-    private final Map<String, Object> order;
+    private final Map<String, Object> spec;
 
-    Fault(Control control, Object number, Map<String, Object> order) {
+    Fault(Control control, Object number, Map<String, Object> spec) {
         this.control = control;
         this.path = "/faults/" + number;
-        this.order = order;
+        this.spec = spec;
     }
 
-    /** Whether it has struck. */
-    public boolean struck() {
-        return struckWithin(Duration.ZERO);
+    /** Returns whether the fault has fired. */
+    public boolean fired() {
+        return firedWithin(Duration.ZERO);
     }
 
-    /** Returns as soon as it has struck; after ten seconds it fails. */
+    /** Blocks until the fault fires. Fails the test after ten seconds. */
     public void await() {
         await(Duration.ofSeconds(10));
     }
 
-    /** Returns as soon as it has struck; after this time it fails, and tells what the broker saw last. */
-    public void await(Duration patience) {
-        if (!struckWithin(patience)) {
-            String seen = Events.table(Events.read(control, LAST));
-            throw new AssertionError(this + " did not strike. The broker saw last:\n" + seen);
+    /** Blocks until the fault fires. After the timeout, fails the test with the broker's recent events. */
+    public void await(Duration timeout) {
+        if (!firedWithin(timeout)) {
+            String recent = Events.table(Events.read(control, REPORTED_EVENTS));
+            throw new AssertionError(this + " did not fire. Recent broker events:\n" + recent);
         }
     }
 
-    /** It doesn't strike any more. */
+    /** Removes the fault so that it no longer fires. */
     public void remove() {
-        control.ask("DELETE", path, null, Duration.ZERO);
+        control.request("DELETE", path, null, Duration.ZERO);
     }
 
     @Override
     public String toString() {
-        return "the fault " + Json.write(order);
+        return "fault " + Json.write(spec);
     }
 
-    private boolean struckWithin(Duration patience) {
-        Object known = control.get(path + "?wait_ms=" + patience.toMillis(), patience);
-        return Json.object(known).get("struck").equals(true);
+    private boolean firedWithin(Duration timeout) {
+        Object status = control.get(path + "?wait_ms=" + timeout.toMillis(), timeout);
+        // Released brokers send only "struck". Newer ones send "fired" as well.
+        return Json.object(status).get("struck").equals(true);
     }
 }

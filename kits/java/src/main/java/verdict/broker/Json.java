@@ -5,30 +5,30 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
-/** As much of JSON as a broker speaks, so that the kit brings no library which a program has in another version. */
+/** Minimal JSON support for the control API. A JSON library could conflict with the version in the user's project. */
 final class Json {
     private final String text;
-    private int at;
+    private int pos;
 
     private Json(String text) {
         this.text = text;
     }
 
-    /** Maps, lists, strings, longs, doubles, booleans and null. */
+    /** Parses JSON into maps, lists, strings, longs, doubles, booleans and null. */
     static Object read(String text) {
         Json json = new Json(text);
         try {
             Object value = json.value();
-            if (json.next() == 0) {
+            if (json.peek() == 0) {
                 return value;
             }
         } catch (IndexOutOfBoundsException | NumberFormatException error) {
-            throw new VerdictException("no JSON: " + text, error);
+            throw new VerdictException("invalid JSON: " + text, error);
         }
-        throw new VerdictException("no JSON: " + text);
+        throw new VerdictException("invalid JSON: " + text);
     }
 
-    @SuppressWarnings("unchecked") // An object has strings as keys, and nobody reads its values as anything narrower.
+    @SuppressWarnings("unchecked") // JSON object keys are always strings, and the values remain Objects.
     static Map<String, Object> object(Object value) {
         return (Map<String, Object>) value;
     }
@@ -45,21 +45,21 @@ final class Json {
 
     private static void write(Object value, StringBuilder out) {
         if (value instanceof Map<?, ?> map) {
-            String comma = "{";
+            String separator = "{";
             for (Map.Entry<?, ?> entry : map.entrySet()) {
-                out.append(comma);
+                out.append(separator);
                 write(entry.getKey(), out);
                 write(entry.getValue(), out.append(':'));
-                comma = ",";
+                separator = ",";
             }
             out.append(map.isEmpty() ? "{}" : "}");
         } else if (value instanceof String string) {
             out.append('"');
-            for (char letter : string.toCharArray()) {
-                if (letter < ' ' || letter == '"' || letter == '\\') {
-                    out.append(String.format("\\u%04x", (int) letter));
+            for (char ch : string.toCharArray()) {
+                if (ch < ' ' || ch == '"' || ch == '\\') {
+                    out.append(String.format("\\u%04x", (int) ch));
                 } else {
-                    out.append(letter);
+                    out.append(ch);
                 }
             }
             out.append('"');
@@ -69,82 +69,82 @@ final class Json {
     }
 
     private Object value() {
-        char first = next();
+        char first = peek();
         return switch (first) {
             case '{' -> object();
             case '[' -> array();
             case '"' -> string();
-            default -> word();
+            default -> literal();
         };
     }
 
     private Map<String, Object> object() {
         Map<String, Object> members = new LinkedHashMap<>();
-        for (at++; next() != '}'; skip(',')) {
+        for (pos++; peek() != '}'; skip(',')) {
             String name = string();
             skip(':');
             members.put(name, value());
         }
-        at++;
+        pos++;
         return members;
     }
 
     private List<Object> array() {
         List<Object> elements = new ArrayList<>();
-        for (at++; next() != ']'; skip(',')) {
+        for (pos++; peek() != ']'; skip(',')) {
             elements.add(value());
         }
-        at++;
+        pos++;
         return elements;
     }
 
     private String string() {
         StringBuilder out = new StringBuilder();
-        for (at++; text.charAt(at) != '"'; at++) {
-            out.append(text.charAt(at) == '\\' ? escaped(text.charAt(++at)) : text.charAt(at));
+        for (pos++; text.charAt(pos) != '"'; pos++) {
+            out.append(text.charAt(pos) == '\\' ? escaped(text.charAt(++pos)) : text.charAt(pos));
         }
-        at++;
+        pos++;
         return out.toString();
     }
 
-    private char escaped(char letter) {
-        return switch (letter) {
+    private char escaped(char ch) {
+        return switch (ch) {
             case 'n' -> '\n';
             case 't' -> '\t';
             case 'r' -> '\r';
             case 'b' -> '\b';
             case 'f' -> '\f';
-            case 'u' -> (char) Integer.parseInt(text.substring(at + 1, at += 4), 16);
-            default -> letter;
+            case 'u' -> (char) Integer.parseInt(text.substring(pos + 1, pos += 4), 16);
+            default -> ch;
         };
     }
 
-    private Object word() {
-        int start = at;
-        while (at < text.length() && ",]} \t\r\n".indexOf(text.charAt(at)) < 0) {
-            at++;
+    private Object literal() {
+        int start = pos;
+        while (pos < text.length() && ",]} \t\r\n".indexOf(text.charAt(pos)) < 0) {
+            pos++;
         }
-        String word = text.substring(start, at);
-        return switch (word) {
+        String literal = text.substring(start, pos);
+        return switch (literal) {
             case "null" -> null;
             case "true" -> true;
             case "false" -> false;
-            default -> word.matches("-?\\d+") ? (Object) Long.valueOf(word) : Double.valueOf(word);
+            default -> literal.matches("-?\\d+") ? (Object) Long.valueOf(literal) : Double.valueOf(literal);
         };
     }
 
-    /** The next letter that isn't space, or 0 at the end. */
-    private char next() {
-        while (at < text.length() && " \t\r\n".indexOf(text.charAt(at)) >= 0) {
-            at++;
+    /** Skips whitespace and returns the next character without consuming it, or 0 at the end of the input. */
+    private char peek() {
+        while (pos < text.length() && " \t\r\n".indexOf(text.charAt(pos)) >= 0) {
+            pos++;
         }
-        return at < text.length() ? text.charAt(at) : 0;
+        return pos < text.length() ? text.charAt(pos) : 0;
     }
 
-    private void skip(char mark) {
-        if (next() == mark) {
-            at++;
-            next();
+    private void skip(char delimiter) {
+        if (peek() == delimiter) {
+            pos++;
+            peek();
         }
     }
 }

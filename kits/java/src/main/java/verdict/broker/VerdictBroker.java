@@ -7,13 +7,13 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
-/** A Kafka broker of its own, empty at first, with a verb for everything that can happen to it. */
-public final class VerdictBroker implements AutoCloseable {
-    private static final int ALL = 500_000;
+/** A dedicated Kafka broker that starts empty, with methods to inject faults. */
+public final class VerdictBroker extends DeprecatedAliases.BrokerMethods implements AutoCloseable {
+    private static final int MAX_EVENTS = 500_000;
 
     private final Control control;
     private final String bootstrapServers;
-    /** Null if somebody else started it. */
+    /** Null if this object did not start the broker. */
     private final BrokerProcess process;
 
     private VerdictBroker(String control, BrokerProcess process) {
@@ -23,141 +23,141 @@ public final class VerdictBroker implements AutoCloseable {
                 Json.object(this.control.get("/broker", Duration.ZERO)).get("bootstrap_servers");
     }
 
-    /** One that is there already, by the address of its control interface. */
+    /** Connects to a running broker. {@code control} is the URL of its control API. */
     public static VerdictBroker at(String control) {
         return new VerdictBroker(control, null);
     }
 
-    /** Starts one. {@link VerdictExtension} does it for tests. It ends with this JVM at the latest. */
+    /** Starts a broker, which stops at the latest when this JVM exits. {@link VerdictExtension} does this for tests. */
     public static VerdictBroker start() {
         return start(Map.of());
     }
 
-    /** Starts one with settings, by their Kafka names. */
+    /** Starts a broker with the given Kafka properties. */
     public static VerdictBroker start(Map<String, String> settings) {
         BrokerProcess process = new BrokerProcess(settings);
         return new VerdictBroker(process.control, process);
     }
 
-    /** Where clients find it. */
+    /** Returns the value for the clients' {@code bootstrap.servers}. */
     public String bootstrapServers() {
         return bootstrapServers;
     }
 
-    /** The broker does what the first request of an API ({@code "EndTxn"}) asks, and its answer is lost. */
-    public Fault loseAnswer(String api) {
-        return loseAnswer(Call.of(api));
+    /** Handles the first request of an API, such as {@code "EndTxn"}, then closes the connection without responding. */
+    public Fault loseResponse(String api) {
+        return loseResponse(RequestFilter.of(api));
     }
 
-    /** The broker does what is asked, and its answer is lost with the connection. */
-    public Fault loseAnswer(Call call) {
-        return order("drop", call.at("response"), call.number());
+    /** Handles the request, then closes the connection without responding. */
+    public Fault loseResponse(RequestFilter filter) {
+        return inject("drop", filter.trigger("response"), filter.number());
     }
 
-    /** The answer is lost, and the connection stays and says nothing more: the client runs into its timeout. */
-    public Fault silenceAnswer(Call call) {
-        return order("silence", call.at("response"), call.number());
+    /** Handles the request, then sends nothing more on the connection. It stays open, so the client times out. */
+    public Fault withholdResponse(RequestFilter filter) {
+        return inject("silence", filter.trigger("response"), filter.number());
     }
 
-    /** The request is lost with the connection, before the broker has seen it. */
-    public Fault loseRequest(Call call) {
-        return order("drop", call.at("request"), call.number());
+    /** Closes the connection before the broker handles the request. */
+    public Fault loseRequest(RequestFilter filter) {
+        return inject("drop", filter.trigger("request"), filter.number());
     }
 
-    /** The answer comes so much later. */
-    public Fault delayAnswer(Call call, Duration late) {
-        return order("delay " + late.toMillis(), call.at("response"), call.number());
+    /** Delays the response by the given duration. */
+    public Fault delayResponse(RequestFilter filter, Duration delay) {
+        return inject("delay " + delay.toMillis(), filter.trigger("response"), filter.number());
     }
 
-    /** The broker does nothing and answers an error ({@code "NOT_COORDINATOR"}). */
-    public Fault refuse(Call call, String error) {
-        return order("refuse " + error, call.at("request"), call.number());
+    /** Responds with an error, such as {@code "NOT_COORDINATOR"}, without handling the request. */
+    public Fault reject(RequestFilter filter, String error) {
+        return inject("refuse " + error, filter.trigger("request"), filter.number());
     }
 
-    /** The broker stands still when it comes to a point ({@code "txn.prepare.persisted"}), until {@link #goOn}. */
+    /** Pauses the broker at a named point in its code, such as {@code "txn.prepare.persisted"}, until {@link #resume}. */
     public Fault holdAt(String mark) {
-        return order("hold", Map.of("mark", mark), 1);
+        return inject("hold", Map.of("mark", mark), 1);
     }
 
     /**
-     * Any fault of the control interface.
+     * Injects any fault that the control API supports.
      *
-     * @param what such as {@code "no-space"}
-     * @param at where, such as {@code Map.of("disk", "WriteSync")}
-     * @param nth the how manieth time it comes there
+     * @param action the fault's effect, such as {@code "no-space"}
+     * @param at the trigger, such as {@code Map.of("disk", "WriteSync")}
+     * @param nth the occurrence of the trigger at which the fault fires, starting at 1
      */
-    public Fault order(String what, Map<String, Object> at, int nth) {
-        Map<String, Object> order = new LinkedHashMap<>();
-        order.put("at", at);
-        order.put("nth", nth);
-        order.put("do", what);
-        return new Fault(control, control.post("/faults", order).get("fault"), order);
+    public Fault inject(String action, Map<String, Object> at, int nth) {
+        Map<String, Object> spec = new LinkedHashMap<>();
+        spec.put("at", at);
+        spec.put("nth", nth);
+        spec.put("do", action);
+        return new Fault(control, control.post("/faults", spec).get("fault"), spec);
     }
 
-    /** What is held goes on. */
-    public void goOn() {
+    /** Resumes everything that a hold has paused. */
+    public void resume() {
         control.post("/continue", null);
     }
 
-    /** Power off, and on again. Returns when it serves again, on the same port. */
+    /** Simulates a power failure. Returns when the broker is ready again, on the same port. */
     public void crash() {
         crash(Duration.ofMillis(50));
     }
 
-    /** Power off, and on again after this time. Returns when it serves again, on the same port. */
+    /** Simulates a power failure of the given duration. Returns when the broker is ready again, on the same port. */
     public void crash(Duration down) {
         control.post("/crash", Map.of("down_ms", down.toMillis()));
     }
 
-    /** A clean stop and a start. Returns when it serves again, on the same port. */
+    /** Shuts the broker down cleanly and starts it. Returns when it is ready again, on the same port. */
     public void restart() {
         control.post("/restart", null);
     }
 
-    /** The broker's time passes at once: transactions time out, members are missed, records expire. */
+    /** Advances the broker's clock immediately: transactions and group sessions time out, and records expire. */
     public void advance(Duration time) {
         control.post("/advance", Map.of("ms", time.toMillis()));
     }
 
-    /** All members of a consumer group lose their partitions now. */
+    /** Removes all members of a consumer group. They lose their partitions immediately. */
     public void removeMembers(String group) {
         control.post("/groups/" + encode(group) + "/remove", null);
     }
 
-    /** What the broker saw and did so far, in order: {@code at_us}, {@code event}, and what belongs to it. */
+    /** Returns the broker's events so far, oldest first. Each has {@code at_us}, {@code event} and its own fields. */
     public List<Map<String, Object>> events() {
-        return Events.read(control, ALL);
+        return Events.read(control, MAX_EVENTS);
     }
 
     String lastEvents(int count) {
         return Events.table(Events.read(control, count));
     }
 
-    /** Everything, for {@code verdict-sim judge}. */
+    /** Returns the complete history, as input for {@code verdict-sim judge}. */
     public String history() {
-        return control.ask("GET", "/history", null, Duration.ZERO);
+        return control.request("GET", "/history", null, Duration.ZERO);
     }
 
-    /** Whether the broker was exactly-once. */
-    public Judgement judge() {
-        return Judgement.of(Json.object(control.get("/verdict", Duration.ZERO)));
+    /** Checks that the broker kept exactly-once semantics. */
+    public CheckResult check() {
+        return CheckResult.of(Json.object(control.get("/verdict", Duration.ZERO)));
     }
 
     /**
-     * Whether the broker was exactly-once, and the program between two topics, too: each record of {@code read} has
-     * exactly one of its key in {@code written}.
+     * Checks that the broker and the application kept exactly-once semantics. Each record in {@code inputTopic} must
+     * have exactly one record with the same key in {@code outputTopic}.
      */
-    public Judgement judge(String read, String written) {
-        String topics = "?from=" + encode(read) + "&to=" + encode(written);
-        return Judgement.of(Json.object(control.get("/verdict" + topics, Duration.ZERO)));
+    public CheckResult check(String inputTopic, String outputTopic) {
+        String topics = "?from=" + encode(inputTopic) + "&to=" + encode(outputTopic);
+        return CheckResult.of(Json.object(control.get("/verdict" + topics, Duration.ZERO)));
     }
 
-    /** What the broker logged, if it was started here. */
+    /** Returns the broker's log, or an empty string if this object did not start the broker. */
     public String log() {
         return process == null ? "" : process.log();
     }
 
-    /** Ends it, if it was started here. */
+    /** Stops the broker if this object started it. */
     @Override
     public void close() {
         if (process != null) {

@@ -1,6 +1,6 @@
 package verdict.broker;
 
-/** The broker refused what it was told, or is gone. */
+/** The broker rejected a control request or is unreachable. */
 public final class VerdictException extends RuntimeException {
     private static final long serialVersionUID = 1L;
 

@@ -10,16 +10,17 @@ import org.junit.jupiter.api.extension.ParameterResolver;
 import org.junit.jupiter.api.extension.TestExecutionExceptionHandler;
 
 /**
- * Gives tests a {@link VerdictBroker} as a parameter.
+ * Resolves {@link VerdictBroker} parameters in tests.
  *
- * <p>A parameter of a test or of {@code @BeforeEach} is a broker for this test alone. One of the constructor or of
- * {@code @BeforeAll} is a broker for all tests of the class. When {@code verdict rehearse} runs the tests, it is that
- * one's broker. When a test fails, what its broker saw last stands below the stack trace.
+ * <p>A parameter of a test or {@code @BeforeEach} method gets a broker for that test only. A parameter of the
+ * constructor or of a {@code @BeforeAll} method gets a broker that all tests in the class share. Under
+ * {@code verdict rehearse}, tests use the broker that the command started. If a test fails, the broker's recent events
+ * appear below the stack trace.
  */
 public final class VerdictExtension
         implements ParameterResolver, TestExecutionExceptionHandler, AfterEachCallback, AfterAllCallback {
     private static final Namespace NAMESPACE = Namespace.create(VerdictExtension.class);
-    private static final int LAST = 40;
+    private static final int REPORTED_EVENTS = 40;
 
     @Override
     public boolean supportsParameter(ParameterContext parameter, ExtensionContext context) {
@@ -36,23 +37,23 @@ public final class VerdictExtension
     public void handleTestExecutionException(ExtensionContext context, Throwable failure) throws Throwable {
         VerdictBroker broker = store(context).get(VerdictBroker.class, VerdictBroker.class);
         if (broker != null) {
-            failure.addSuppressed(new WhatVerdictSawLast(story(broker)));
+            failure.addSuppressed(new RecentEventsReport(recentEvents(broker)));
         }
         throw failure;
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        closeThatOf(context);
+        closeBroker(context);
     }
 
     @Override
     public void afterAll(ExtensionContext context) {
-        closeThatOf(context);
+        closeBroker(context);
     }
 
-    /** A store gives what those around it have, and removes only its own: the class's broker outlives its tests. */
-    private static void closeThatOf(ExtensionContext context) {
+    /** A store inherits its parents' values but removes only its own, so a class-level broker outlives each test. */
+    private static void closeBroker(ExtensionContext context) {
         VerdictBroker broker = store(context).remove(VerdictBroker.class, VerdictBroker.class);
         if (broker != null) {
             broker.close();
@@ -64,30 +65,30 @@ public final class VerdictExtension
     }
 
     private static VerdictBroker broker() {
-        String rehearsed = System.getenv("VERDICT_CONTROL");
-        return rehearsed == null ? VerdictBroker.start() : VerdictBroker.at(rehearsed);
+        String controlUrl = System.getenv("VERDICT_CONTROL");
+        return controlUrl == null ? VerdictBroker.start() : VerdictBroker.at(controlUrl);
     }
 
-    private static String story(VerdictBroker broker) {
+    private static String recentEvents(VerdictBroker broker) {
         try {
-            return "\n" + broker.lastEvents(LAST);
-        } catch (VerdictException gone) {
-            // The test's own failure counts, whatever became of the broker.
-            return gone + "\n" + broker.log();
+            return "\n" + broker.lastEvents(REPORTED_EVENTS);
+        } catch (VerdictException error) {
+            // An unreachable broker must not hide the test's own failure.
+            return error + "\n" + broker.log();
         }
     }
 
-    /** Not thrown: it carries a text into the report. */
-    private static final class WhatVerdictSawLast extends Exception {
+    /** Never thrown. It is attached as a suppressed exception to add text to the failure report. */
+    private static final class RecentEventsReport extends Exception {
         private static final long serialVersionUID = 1L;
 
-        WhatVerdictSawLast(String story) {
-            super(story, null, false, false);
+        RecentEventsReport(String events) {
+            super(events, null, false, false);
         }
 
         @Override
         public String toString() {
-            return "what Verdict saw last:" + getMessage();
+            return "recent Verdict events:" + getMessage();
         }
     }
 }

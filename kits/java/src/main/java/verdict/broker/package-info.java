@@ -1,2 +1,2 @@
-/** A Kafka broker for tests, which loses answers, crashes and fences when it is told to. */
+/** A Kafka broker for tests that can lose responses, crash and fence producers on demand. */
 package verdict.broker;

@@ -12,18 +12,18 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Clients as the tests use them. */
+/** Kafka client helpers for the tests. */
 final class Clients {
     private Clients() {}
 
-    /** A topic of one partition. */
+    /** Creates a topic with one partition. */
     static void create(VerdictBroker broker, String topic) throws Exception {
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", broker.bootstrapServers()))) {
             admin.createTopics(List.of(new NewTopic(topic, 1, (short) 1))).all().get();
         }
     }
 
-    /** A producer that can begin its first transaction. */
+    /** Returns a producer with transactions initialized. */
     static KafkaProducer<String, String> transactional(VerdictBroker broker, String transactionalId) {
         Map<String, Object> settings =
                 Map.of("bootstrap.servers", broker.bootstrapServers(), "transactional.id", transactionalId);
@@ -33,7 +33,7 @@ final class Clients {
         return producer;
     }
 
-    /** The values that a {@code read_committed} reader finds in partition 0, as soon as there are {@code count}. */
+    /** Reads partition 0 to its end with {@code read_committed}, waiting for at least {@code count} values. */
     static List<String> committed(VerdictBroker broker, String topic, int count) {
         Map<String, Object> settings =
                 Map.of("bootstrap.servers", broker.bootstrapServers(), "isolation.level", "read_committed");

@@ -18,50 +18,51 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.platform.testkit.engine.EngineTestKit;
 import org.junit.platform.testkit.engine.Event;
 
-/** What the kit itself does and says. */
+/** The kit's broker lifecycle, error messages and failure reports. */
 @ExtendWith(VerdictExtension.class)
 class KitTest {
     @Test
-    void aFaultThatDoesNotStrikeIsTold(VerdictBroker broker) {
-        Fault fault = broker.loseAnswer(Call.of("EndTxn").client("nobody \"here\""));
+    void awaitTimesOutWhenFaultDoesNotFire(VerdictBroker broker) {
+        Fault fault = broker.loseResponse(RequestFilter.of("EndTxn").client("unused \"client\""));
         AssertionError error = assertThrows(AssertionError.class, () -> fault.await(Duration.ofMillis(100)));
-        assertTrue(error.getMessage().contains("did not strike"), error.getMessage());
-        assertFalse(fault.struck());
+        assertTrue(error.getMessage().contains("did not fire"), error.getMessage());
+        assertFalse(fault.fired());
     }
 
     @Test
-    void aFaultThatDoesNotExistIsRefusedWithAReason(VerdictBroker broker) {
-        VerdictException error = assertThrows(VerdictException.class, () -> broker.loseAnswer("EndTransaction"));
-        assertTrue(error.getMessage().contains("`EndTransaction`"), error.getMessage());
+    void faultWithUnknownApiIsRejected(VerdictBroker broker) {
+        VerdictException error = assertThrows(VerdictException.class, () -> broker.loseResponse("EndTransaction"));
+        assertTrue(error.getMessage().contains("EndTransaction"), error.getMessage());
     }
 
     @Test
-    void aBrokerThatCannotStartSaysWhy() {
+    void startupErrorNamesInvalidProperty() {
         Map<String, String> settings = Map.of("num.partitions", "many");
         VerdictException error = assertThrows(VerdictException.class, () -> VerdictBroker.start(settings));
         assertTrue(error.getMessage().contains("num.partitions"), error.getMessage());
     }
 
     @Test
-    void theReportOfAFailedTestShowsWhatTheBrokerSaw() {
+    void failureReportIncludesRecentEvents() {
         Event failed = EngineTestKit.engine("junit-jupiter")
-                .selectors(selectClass(Fails.class))
+                .selectors(selectClass(FailingExample.class))
                 .execute()
                 .testEvents()
                 .failed()
                 .stream()
                 .findFirst()
                 .orElseThrow();
-        Throwable why = failed.getRequiredPayload(org.junit.platform.engine.TestExecutionResult.class)
+        Throwable failure = failed.getRequiredPayload(org.junit.platform.engine.TestExecutionResult.class)
                 .getThrowable()
                 .orElseThrow();
-        assertEquals("on purpose", why.getMessage());
-        assertTrue(why.getSuppressed()[0].toString().contains("CreateTopics"), why.getSuppressed()[0].toString());
+        assertEquals("on purpose", failure.getMessage());
+        String report = failure.getSuppressed()[0].toString();
+        assertTrue(report.contains("CreateTopics"), report);
     }
 
-    /** Run by the test above alone: surefire leaves nested static classes out. */
+    /** Only the test above runs this class, because Surefire skips static nested classes. */
     @ExtendWith(VerdictExtension.class)
-    static class Fails {
+    static class FailingExample {
         @Test
         void fails(VerdictBroker broker) throws Exception {
             Clients.create(broker, "receipts");
@@ -70,7 +71,7 @@ class KitTest {
     }
 
     @Nested
-    class BrokerOfAClass {
+    class ClassLevelBroker {
         private static VerdictBroker shared;
 
         @BeforeAll
@@ -79,18 +80,18 @@ class KitTest {
         }
 
         @Test
-        void outlivesATest(VerdictBroker broker) {
+        void isSharedWithTests(VerdictBroker broker) {
             assertSame(shared, broker);
         }
 
         @Test
-        void outlivesAnotherTest(VerdictBroker broker) {
+        void staysRunningAcrossTests(VerdictBroker broker) {
             assertDoesNotThrow(broker::events);
         }
     }
 
     @Test
-    void aBrokerOfATestIsItsOwn(VerdictBroker broker) {
+    void eachBrokerHasItsOwnAddress(VerdictBroker broker) {
         try (VerdictBroker other = VerdictBroker.start()) {
             assertNotEquals(other.bootstrapServers(), broker.bootstrapServers());
         }

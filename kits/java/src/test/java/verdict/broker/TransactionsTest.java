@@ -13,7 +13,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 
-/** What happens to a transaction of Kafka's own client, and that each of it can be brought about. */
+/** Injects faults into transactions of the Apache Kafka Java client and checks the outcome. */
 @ExtendWith(VerdictExtension.class)
 @Timeout(60)
 class TransactionsTest {
@@ -23,19 +23,19 @@ class TransactionsTest {
     }
 
     @Test
-    void aCommitCountsOnceWhenItsAnswerIsLost(VerdictBroker broker) {
+    void commitAppliesOnceWhenResponseIsLost(VerdictBroker broker) {
         try (KafkaProducer<String, String> producer = Clients.transactional(broker, "payments")) {
-            Fault lost = broker.loseAnswer(Call.of("EndTxn").transactionalId("payments"));
+            Fault fault = broker.loseResponse(RequestFilter.of("EndTxn").transactionalId("payments"));
             producer.beginTransaction();
             producer.send(new ProducerRecord<>("receipts", "order 1"));
             producer.commitTransaction();
-            lost.await();
+            fault.await();
             assertEquals(List.of("order 1"), Clients.committed(broker, "receipts", 1));
         }
     }
 
     @Test
-    void aProducerThatSleptTooLongIsFenced(VerdictBroker broker) {
+    void producerIsFencedAfterTransactionTimeout(VerdictBroker broker) {
         try (KafkaProducer<String, String> producer = Clients.transactional(broker, "payments")) {
             producer.beginTransaction();
             producer.send(new ProducerRecord<>("receipts", "too late"));
@@ -47,7 +47,7 @@ class TransactionsTest {
     }
 
     @Test
-    void aCommitIsDecidedBeforeReadersSeeIt(VerdictBroker broker) {
+    void commitIsInvisibleUntilMarkersAreWritten(VerdictBroker broker) {
         try (KafkaProducer<String, String> producer = Clients.transactional(broker, "payments")) {
             Fault held = broker.holdAt("txn.prepare.persisted");
             producer.beginTransaction();
@@ -55,15 +55,15 @@ class TransactionsTest {
             producer.commitTransaction();
             held.await();
             assertEquals(List.of(), Clients.committed(broker, "receipts", 0));
-            broker.goOn();
+            broker.resume();
         }
-        // A producer can begin when the transaction before is over.
+        // Initializing a new producer waits for the previous transaction to complete.
         Clients.transactional(broker, "payments").close();
         assertEquals(List.of("order 1"), Clients.committed(broker, "receipts", 1));
     }
 
     @Test
-    void aDecidedCommitSurvivesACrash(VerdictBroker broker) {
+    void preparedCommitSurvivesCrash(VerdictBroker broker) {
         try (KafkaProducer<String, String> producer = Clients.transactional(broker, "payments")) {
             Fault held = broker.holdAt("txn.prepare.persisted");
             producer.beginTransaction();

@@ -1,10 +1,10 @@
 package payments;
 
 /**
- * A payment service: reads {@code orders}, writes a receipt for each, and ends when all are charged.
+ * A payment service: reads {@code orders}, writes a receipt for each order, and exits when all are charged.
  *
- * <p>It takes its broker from {@code KAFKA_BOOTSTRAP_SERVERS}. {@code PAYMENTS=broken} makes a mistake that
- * {@code PAYMENTS=fixed} does not.
+ * <p>{@code KAFKA_BOOTSTRAP_SERVERS} sets the broker address. {@code PAYMENTS=broken} has a bug that
+ * {@code PAYMENTS=fixed} corrects.
  */
 public final class Main {
     private Main() {}

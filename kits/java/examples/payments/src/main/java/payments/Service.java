@@ -15,7 +15,7 @@ import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Charges each order in a transaction of its own: the receipt and the offset in {@code orders} commit together. */
+/** Charges each order in its own transaction, which commits the receipt and the {@code orders} offset atomically. */
 final class Service {
     private static final TopicPartition ORDERS = new TopicPartition("orders", 0);
 
@@ -41,10 +41,10 @@ final class Service {
                     } catch (KafkaException error) {
                         System.out.println("payments: " + order.key() + ": " + error);
                         producer.close(Duration.ZERO);
-                        // Ends the transaction of the producer before, one way or the other.
+                        // Initializing a new producer commits or aborts the previous producer's transaction.
                         producer = newProducer();
                         next = broken ? order.offset() : committed(consumer);
-                        goTo(consumer, next);
+                        seek(consumer, next);
                         break;
                     }
                 }
@@ -54,10 +54,10 @@ final class Service {
     }
 
     /**
-     * The offset of the first order that is not charged.
+     * Returns the offset of the first order that has not been charged.
      *
-     * <p>{@code broken} takes a commit without an answer for one that did not happen, and charges the order again. But
-     * the broker may have committed, and only it knows: {@code fixed} asks it which orders are done.
+     * <p>The broken version assumes that a commit without a response failed, and charges the order again. The commit
+     * may have succeeded, and only the broker knows, so the fixed version fetches the committed offset.
      */
     private static long committed(KafkaConsumer<String, String> consumer) {
         OffsetAndMetadata committed = consumer.committed(Set.of(ORDERS)).get(ORDERS);
@@ -75,13 +75,13 @@ final class Service {
         producer.commitTransaction();
     }
 
-    /** The one that may write receipts: it fences any before it. */
+    /** Creates the producer that writes receipts, and fences any previous instance. */
     private KafkaProducer<String, String> newProducer() {
         Map<String, Object> settings = Map.of(
                 "bootstrap.servers", bootstrapServers,
                 "client.id", "payments",
                 "transactional.id", "payments",
-                // Customers are waiting: no call takes longer.
+                // A short timeout for each call, because customers are waiting.
                 "max.block.ms", 1000,
                 "request.timeout.ms", 2000);
         KafkaProducer<String, String> producer =
@@ -90,8 +90,8 @@ final class Service {
             try {
                 producer.initTransactions();
                 return producer;
-            } catch (TimeoutException late) {
-                System.out.println("payments: " + late);
+            } catch (TimeoutException timeout) {
+                System.out.println("payments: " + timeout);
             }
         }
     }
@@ -108,8 +108,8 @@ final class Service {
         return new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
     }
 
-    private static void goTo(KafkaConsumer<String, String> consumer, long offset) {
-        // If the group has taken the partition away, it gives it again at the committed offset.
+    private static void seek(KafkaConsumer<String, String> consumer, long offset) {
+        // If the partition was revoked, the consumer resumes from the committed offset after it is reassigned.
         if (consumer.assignment().contains(ORDERS)) {
             consumer.seek(ORDERS, offset);
         }

@@ -16,7 +16,7 @@ final class Shop {
 
     private Shop() {}
 
-    /** Returns the offset behind the last one. */
+    /** Places the orders and returns the offset after the last one. */
     static long placeOrders(String bootstrapServers) throws ExecutionException, InterruptedException {
         Map<String, Object> settings =
                 Map.of("bootstrap.servers", bootstrapServers, "client.id", "shop", "request.timeout.ms", 2000);
@@ -24,7 +24,7 @@ final class Shop {
             List<NewTopic> topics = List.of(new NewTopic("orders", 1, (short) 1), new NewTopic("receipts", 1, (short) 1));
             admin.createTopics(topics).all().get();
         } catch (ExecutionException error) {
-            // They are there when the answer to an earlier try was lost.
+            // The topics already exist if the response to an earlier attempt was lost.
             if (!(error.getCause() instanceof TopicExistsException)) {
                 throw error;
             }

@@ -7,9 +7,9 @@ import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
-import verdict.broker.Call;
+import verdict.broker.CheckResult.Violation;
 import verdict.broker.Fault;
-import verdict.broker.Judgement.Violation;
+import verdict.broker.RequestFilter;
 import verdict.broker.VerdictBroker;
 import verdict.broker.VerdictExtension;
 
@@ -17,20 +17,22 @@ import verdict.broker.VerdictExtension;
 @Timeout(60)
 class PaymentsTest {
     @Test
-    void theBrokenServiceChargesAgainWhenACommitIsNotAnswered(VerdictBroker broker) throws Exception {
-        assertEquals(List.of("`order-2` was done twice"), mistakes(broker, true));
+    void brokenServiceChargesTwiceWhenCommitTimesOut(VerdictBroker broker) throws Exception {
+        List<String> violations = runAndCheck(broker, true);
+        assertEquals(1, violations.size(), violations.toString());
+        assertTrue(violations.get(0).contains("order-2"), violations.get(0));
     }
 
     @Test
-    void theFixedServiceDoesNot(VerdictBroker broker) throws Exception {
-        assertEquals(List.of(), mistakes(broker, false));
+    void fixedServiceChargesOnceWhenCommitTimesOut(VerdictBroker broker) throws Exception {
+        assertEquals(List.of(), runAndCheck(broker, false));
     }
 
-    private static List<String> mistakes(VerdictBroker broker, boolean broken) throws Exception {
-        Fault silent = broker.silenceAnswer(Call.of("EndTxn").client("payments").nth(3));
+    private static List<String> runAndCheck(VerdictBroker broker, boolean broken) throws Exception {
+        Fault fault = broker.withholdResponse(RequestFilter.of("EndTxn").client("payments").nth(3));
         long end = Shop.placeOrders(broker.bootstrapServers());
         new Service(broker.bootstrapServers(), broken).run(end);
-        assertTrue(silent.struck());
-        return broker.judge("orders", "receipts").violations().stream().map(Violation::what).toList();
+        assertTrue(fault.fired());
+        return broker.check("orders", "receipts").violations().stream().map(Violation::what).toList();
     }
 }

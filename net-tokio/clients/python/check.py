@@ -1,4 +1,4 @@
-"""What kafka-python sees of a Verdict that was started for it: transactions, fencing, groups."""
+"""Starts a broker and tests transactions, fencing and consumer groups with kafka-python."""
 
 import re
 import subprocess
@@ -8,8 +8,8 @@ from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartitio
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.errors import KafkaError
 
-# No check waits longer: a broker that hangs fails them.
-PATIENCE_S = 60
+# Limits every wait, so that a hung broker fails the checks.
+TIMEOUT_S = 60
 
 
 def producer(broker, transactional_id):
@@ -22,7 +22,7 @@ def producer(broker, transactional_id):
 
 def send(client, topic, *values):
     for value in values:
-        client.send(topic, value.encode(), partition=0).get(PATIENCE_S)
+        client.send(topic, value.encode(), partition=0).get(TIMEOUT_S)
 
 
 def transact(client, topic, value, commit):
@@ -32,20 +32,20 @@ def transact(client, topic, value, commit):
 
 
 def read(broker, topic, isolation, count):
-    """The first `count` values of partition 0, and where it ends for that isolation."""
+    """Returns the first `count` values of partition 0 and its end offset at the given isolation level."""
     reader = KafkaConsumer(
-        bootstrap_servers=broker, isolation_level=isolation, consumer_timeout_ms=PATIENCE_S * 1000
+        bootstrap_servers=broker, isolation_level=isolation, consumer_timeout_ms=TIMEOUT_S * 1000
     )
-    at = TopicPartition(topic, 0)
-    reader.assign([at])
-    reader.seek_to_beginning(at)
+    partition = TopicPartition(topic, 0)
+    reader.assign([partition])
+    reader.seek_to_beginning(partition)
     values = [next(reader).value.decode() for _ in range(count)]
-    end = reader.end_offsets([at])[at]
+    end = reader.end_offsets([partition])[partition]
     reader.close()
     return values, end
 
 
-def committed_and_aborted_records_are_told_apart(broker):
+def read_committed_skips_aborted_records(broker):
     client = producer(broker, "isolation")
     transact(client, "isolation", "aborted", commit=False)
     transact(client, "isolation", "committed", commit=True)
@@ -54,7 +54,7 @@ def committed_and_aborted_records_are_told_apart(broker):
     assert read(broker, "isolation", "read_uncommitted", 2)[0] == ["aborted", "committed"]
 
 
-def an_open_transaction_holds_back_the_end(broker):
+def open_transaction_blocks_last_stable_offset(broker):
     client = producer(broker, "open")
     transact(client, "open", "first", commit=True)
     client.begin_transaction()
@@ -66,22 +66,22 @@ def an_open_transaction_holds_back_the_end(broker):
     assert read(broker, "open", "read_committed", 2) == (["first", "second"], 4)
 
 
-def a_second_producer_fences_the_first(broker):
+def second_producer_fences_first(broker):
     old = producer(broker, "fencing")
     old.begin_transaction()
-    send(old, "fencing", "of the zombie")
-    heir = producer(broker, "fencing")
+    send(old, "fencing", "from the fenced producer")
+    new = producer(broker, "fencing")
     try:
         old.commit_transaction()
-        raise AssertionError("a zombie committed")
+        raise AssertionError("the fenced producer was able to commit")
     except KafkaError:
         pass
-    transact(heir, "fencing", "of the heir", commit=True)
-    heir.close()
-    assert read(broker, "fencing", "read_committed", 1)[0] == ["of the heir"]
+    transact(new, "fencing", "from the new producer", commit=True)
+    new.close()
+    assert read(broker, "fencing", "read_committed", 1)[0] == ["from the new producer"]
 
 
-def offsets_move_with_the_transaction(broker):
+def offsets_commit_with_transaction(broker):
     source = KafkaProducer(bootstrap_servers=broker)
     send(source, "source", "a", "b")
     client = producer(broker, "chain")
@@ -91,31 +91,31 @@ def offsets_move_with_the_transaction(broker):
         group_id="chain",
         auto_offset_reset="earliest",
         enable_auto_commit=False,
-        consumer_timeout_ms=PATIENCE_S * 1000,
+        consumer_timeout_ms=TIMEOUT_S * 1000,
     )
-    at = TopicPartition("source", 0)
+    partition = TopicPartition("source", 0)
     for commit, expected in [(False, None), (True, 1)]:
         record = next(reader)
         client.begin_transaction()
         send(client, "target", record.value.decode())
         client.send_offsets_to_transaction(
-            {at: OffsetAndMetadata(record.offset + 1, "", -1)}, reader.group_metadata()
+            {partition: OffsetAndMetadata(record.offset + 1, "", -1)}, reader.group_metadata()
         )
         client.commit_transaction() if commit else client.abort_transaction()
-        assert reader.committed(at) == expected, (commit, reader.committed(at))
-        # What was not committed is read again.
-        reader.seek(at, 0)
-    for one in (reader, client, source):
-        one.close()
+        assert reader.committed(partition) == expected, (commit, reader.committed(partition))
+        # Rewind to read the uncommitted record again.
+        reader.seek(partition, 0)
+    for resource in (reader, client, source):
+        resource.close()
     assert read(broker, "target", "read_committed", 1)[0] == ["a"]
 
 
 def main():
     checks = [
-        committed_and_aborted_records_are_told_apart,
-        an_open_transaction_holds_back_the_end,
-        a_second_producer_fences_the_first,
-        offsets_move_with_the_transaction,
+        read_committed_skips_aborted_records,
+        open_transaction_blocks_last_stable_offset,
+        second_producer_fences_first,
+        offsets_commit_with_transaction,
     ]
     serve = [sys.argv[1], "serve", "--ephemeral", "--listen", "127.0.0.1:0", "--log", "warn"]
     with subprocess.Popen(serve, stdout=subprocess.PIPE, text=True) as server:

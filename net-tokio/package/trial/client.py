@@ -1,4 +1,4 @@
-"""What another people's client, kcat, does with a broker."""
+"""Produces and consumes with kcat, a third-party client."""
 
 import subprocess
 
@@ -8,6 +8,6 @@ def write(broker: str, topic: str, value: str) -> None:
 
 
 def read(broker: str, topic: str) -> list[str]:
-    """All values of a topic."""
+    """Returns all values in a topic."""
     command = ["kcat", "-C", "-q", "-e", "-b", broker, "-t", topic]
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=60).stdout.splitlines()

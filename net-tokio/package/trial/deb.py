@@ -1,6 +1,6 @@
 """Installs a Debian package of the broker, uses it, upgrades it, removes it and purges it.
 
-trial/deb.py FIRST.deb SECOND.deb, as root on a machine that may be changed.
+Usage: trial/deb.py FIRST.deb SECOND.deb. Run it as root on a disposable machine.
 """
 
 import os
@@ -10,70 +10,70 @@ import sys
 from pathlib import Path
 
 from client import read, write
-from service import UNIT, ByHand, service
+from service import UNIT, SimulatedSystemd, service
 
-SETTINGS = Path("/etc/verdict/server.properties")
+CONFIG = Path("/etc/verdict/server.properties")
 DATA = Path("/var/lib/verdict")
 
 
 def apt(*arguments: str) -> str:
-    """What apt says."""
+    """Runs apt-get and returns its output."""
     command = ["apt-get", "-q", "-y", "--no-install-recommends", *arguments]
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    done = subprocess.run(
+    result = subprocess.run(
         command, check=False, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     )
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    assert result.returncode == 0, result.stdout
+    return result.stdout
 
 
-def the_unit_is_sound_and_confined() -> None:
+def check_unit_is_valid_and_sandboxed() -> None:
     subprocess.run(["systemd-analyze", "verify", "--man=no", UNIT], check=True)
-    # Tenths of what systemd calls exposure: below 20 is "OK", and most services have 90.
-    judge = ["systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", str(UNIT)]
-    done = subprocess.run(judge, check=False, stdout=subprocess.PIPE, text=True)
-    assert done.returncode == 0, done.stdout
+    # The threshold is systemd's exposure score in tenths: below 20 is "OK", and most services score 90.
+    command = ["systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", str(UNIT)]
+    result = subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True)
+    assert result.returncode == 0, result.stdout
 
 
-def only_the_broker_reads_its_settings() -> None:
-    for place, mode in [(SETTINGS.parent, 0o750), (SETTINGS, 0o640)]:
-        assert (place.owner(), place.group(), place.stat().st_mode & 0o777) == ("root", "verdict", mode), place
+def check_file_permissions() -> None:
+    for path, mode in [(CONFIG.parent, 0o750), (CONFIG, 0o640)]:
+        assert (path.owner(), path.group(), path.stat().st_mode & 0o777) == ("root", "verdict", mode), path
     assert DATA.owner() == "verdict"
 
 
 def main(first: str, second: str) -> None:
-    if DATA.exists() or SETTINGS.parent.exists():
-        sys.exit("there is a broker on this machine, which the trial would remove")
+    if DATA.exists() or CONFIG.parent.exists():
+        sys.exit("Verdict is already installed on this machine, and this test would remove it")
     broker = service()
     if not shutil.which("kcat") or not shutil.which("systemd-analyze"):
         apt("update")
     apt("install", "kcat", "systemd", first)
-    the_unit_is_sound_and_confined()
-    only_the_broker_reads_its_settings()
-    # A free port, since others may have the usual one.
-    SETTINGS.write_text(SETTINGS.read_text().replace("127.0.0.1:9092", "127.0.0.1:0"))
+    check_unit_is_valid_and_sandboxed()
+    check_file_permissions()
+    # Use a free port, because the default may be in use.
+    CONFIG.write_text(CONFIG.read_text().replace("127.0.0.1:9092", "127.0.0.1:0"))
     broker.restart()
     write(broker.address(), "greetings", "hello\n")
-    print("ok installed, and used by a client")
+    print("ok installed, and a client can produce")
 
     starts = broker.starts()
     apt("install", second)
-    if isinstance(broker, ByHand):
+    if isinstance(broker, SimulatedSystemd):
         broker.restart()
-    assert broker.starts() == starts + 1, "an upgrade is one restart"
-    assert "127.0.0.1:0" in SETTINGS.read_text()
-    only_the_broker_reads_its_settings()
+    assert broker.starts() == starts + 1, "an upgrade must restart the broker exactly once"
+    assert "127.0.0.1:0" in CONFIG.read_text()
+    check_file_permissions()
     assert read(broker.address(), "greetings") == ["hello"]
-    print("ok upgraded, with settings and data as they were")
+    print("ok upgraded, with configuration and data preserved")
 
-    if isinstance(broker, ByHand):
+    if isinstance(broker, SimulatedSystemd):
         broker.stop()
     apt("remove", "verdict")
-    assert SETTINGS.exists() and (DATA / "greetings-0").is_dir() and not UNIT.exists()
-    said = apt("purge", "verdict")
-    assert str(DATA) in said, said
-    assert (DATA / "greetings-0").is_dir() and not SETTINGS.parent.exists()
-    print("ok removed and purged, and data are still there")
+    assert CONFIG.exists() and (DATA / "greetings-0").is_dir() and not UNIT.exists()
+    output = apt("purge", "verdict")
+    assert str(DATA) in output, output
+    assert (DATA / "greetings-0").is_dir() and not CONFIG.parent.exists()
+    print("ok removed and purged, with data preserved")
     shutil.rmtree(DATA)
     subprocess.run(["userdel", "verdict"], check=True)
 

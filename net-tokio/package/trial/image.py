@@ -1,6 +1,6 @@
-"""Unpacks a container image of the broker and runs it as its settings say, without a container engine.
+"""Unpacks a container image of the broker and runs it according to its config, without a container engine.
 
-trial/image.py IMAGE.tar, as root.
+Usage: trial/image.py IMAGE.tar. Run it as root.
 """
 
 import json
@@ -19,30 +19,30 @@ PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def unpack(image: str, root: Path) -> list[str]:
-    """The command that runs the image from `root`."""
+    """Unpacks the image into `root` and returns the command that runs it."""
     with tarfile.open(image) as archive:
 
-        def part(name: str) -> bytes:
+        def read_file(name: str) -> bytes:
             file = archive.extractfile(f"./{name}")
             assert file, name
             return file.read()
 
-        manifest = json.loads(part("manifest.json"))[0]
-        config = json.loads(part(manifest["Config"]))["config"]
+        manifest = json.loads(read_file("manifest.json"))[0]
+        config = json.loads(read_file(manifest["Config"]))["config"]
         for name in manifest["Layers"]:
-            subprocess.run(["tar", "-x", "-p", "-C", root], input=part(name), check=True)
+            subprocess.run(["tar", "-x", "-p", "-C", root], input=read_file(name), check=True)
     return ["chroot", f"--userspec={config['User']}", str(root), *config["Entrypoint"]]
 
 
-def the_dashboard_shows_what_is_there(metrics: str) -> None:
-    shown = set(re.findall(r"(?:kafka|verdict)_\w+", DASHBOARD.read_text()))
-    told = set(re.findall(r"^# TYPE (\w+)|^(\w+)", metrics, re.MULTILINE))
-    missing = shown - {name for pair in told for name in pair}
-    assert shown and not missing, missing
+def check_dashboard_metrics_exist(metrics: str) -> None:
+    used = set(re.findall(r"(?:kafka|verdict)_\w+", DASHBOARD.read_text()))
+    exported = set(re.findall(r"^# TYPE (\w+)|^(\w+)", metrics, re.MULTILINE))
+    missing = used - {name for pair in exported for name in pair}
+    assert used and not missing, missing
 
 
-def lend_libraries(root: Path) -> None:
-    """What a binary that is not static needs of this machine."""
+def copy_shared_libraries(root: Path) -> None:
+    """Copies the shared libraries that a dynamically linked binary needs from the host."""
     ldd = ["ldd", str(root / "usr/bin/verdict")]
     listed = subprocess.run(ldd, check=False, capture_output=True, text=True)
     for library in re.findall(r"(/\S+) \(0x", listed.stdout):
@@ -52,40 +52,40 @@ def lend_libraries(root: Path) -> None:
         copy.chmod(0o755)
 
 
-def ask(url: str) -> str:
-    """What it answers; an error when that is not 200."""
-    with urllib.request.urlopen(url, timeout=60) as answer:
-        body: bytes = answer.read()
+def http_get(url: str) -> str:
+    """Returns the response body. Raises an exception on an HTTP error status."""
+    with urllib.request.urlopen(url, timeout=60) as response:
+        body: bytes = response.read()
     return body.decode()
 
 
 def main(image: str) -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        root = Path(folder)
+    with tempfile.TemporaryDirectory() as directory:
+        root = Path(directory)
         command = unpack(image, root)
         root.chmod(0o755)
-        lend_libraries(root)
-        # Free ports, since others may have the usual ones.
-        free = ["-o", "listeners=PLAINTEXT://127.0.0.1:0", "-o", "verdict.http.listen=127.0.0.1:0"]
+        copy_shared_libraries(root)
+        # Use free ports, because the defaults may be in use.
+        free_ports = ["-o", "listeners=PLAINTEXT://127.0.0.1:0", "-o", "verdict.http.listen=127.0.0.1:0"]
         with subprocess.Popen(
-            command + free, env={"PATH": PATH}, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+            command + free_ports, env={"PATH": PATH}, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
         ) as container:
             assert container.stdout and container.stderr
             try:
-                serves = re.search(r"listens on (\S+) and stores in /data ", container.stdout.readline())
-                assert serves, container.stderr.read()
+                listening = re.search(r"listens on (\S+) .* /data\b", container.stdout.readline())
+                assert listening, container.stderr.read()
                 log = iter(container.stderr.readline, "")
-                health = next(found[1] for line in log if (found := re.search(r"health are on (\S+)", line)))
-                write(serves[1], "greetings", "hello\n")
-                assert read(serves[1], "greetings") == ["hello"]
+                http_url = next(match[0] for line in log if (match := re.search(r"http://127\.0\.0\.1:\d+", line)))
+                write(listening[1], "greetings", "hello\n")
+                assert read(listening[1], "greetings") == ["hello"]
                 for path in ["ready", "live"]:
-                    ask(f"{health}/{path}")
-                the_dashboard_shows_what_is_there(ask(f"{health}/metrics"))
+                    http_get(f"{http_url}/{path}")
+                check_dashboard_metrics_exist(http_get(f"{http_url}/metrics"))
             finally:
                 container.terminate()
         assert container.returncode == 0, container.returncode
         assert (root / "data/greetings-0").stat().st_uid != 0
-    print("ok the image serves clients and tells its health, without root")
+    print("ok the image runs as non-root, accepts clients and reports its health")
 
 
 main(*sys.argv[1:])

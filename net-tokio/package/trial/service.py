@@ -1,6 +1,7 @@
-"""The installed service: by systemd where it runs, or else by doing what the unit says."""
+"""Controls the installed service through systemd or, if systemd is not running, by interpreting the unit file."""
 
 import os
+import re
 import shlex
 import socket
 import subprocess
@@ -16,10 +17,10 @@ class Service(Protocol):
     def stop(self) -> None: ...
 
     def starts(self) -> int:
-        """How often it has been started."""
+        """Returns the number of times the service has started."""
 
     def address(self) -> str:
-        """Where clients are served."""
+        """Returns the address of the client listener."""
 
 
 class Systemd:
@@ -38,15 +39,15 @@ class Systemd:
     def address(self) -> str:
         show = ["systemctl", "show", "--property=StatusText", "--value", "verdict"]
         status = subprocess.run(show, check=True, stdout=subprocess.PIPE, text=True).stdout
-        return address_in(status)
+        return parse_address(status)
 
 
-class ByHand:
+class SimulatedSystemd:
     def __init__(self) -> None:
         self.process: subprocess.Popen[bytes] | None = None
         self.count = 0
         self.status = ""
-        # A name of the kernel's, which every user may send to.
+        # An abstract socket address, so that any user can send to it.
         self.name = f"verdict-trial-{os.getpid()}"
         self.systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.systemd.bind(f"\0{self.name}")
@@ -65,33 +66,33 @@ class ByHand:
             umask=int(unit["UMask"], 8),
             env={"NOTIFY_SOCKET": f"@{self.name}"},
         )
-        self.status = self.news("READY=1")
+        self.status = self.expect_notification("READY=1")
         self.count += 1
 
     def stop(self) -> None:
         if self.process:
             self.process.terminate()
-            self.news("STOPPING=1")
+            self.expect_notification("STOPPING=1")
             assert self.process.wait(60) == 0
             self.process = None
 
-    def news(self, expected: str) -> str:
-        news = self.systemd.recv(4096).decode()
-        assert news.startswith(f"{expected}\n"), news
-        return news
+    def expect_notification(self, expected: str) -> str:
+        message = self.systemd.recv(4096).decode()
+        assert message.startswith(f"{expected}\n"), message
+        return message
 
     def starts(self) -> int:
         return self.count
 
     def address(self) -> str:
-        return address_in(self.status)
+        return parse_address(self.status)
 
 
-def address_in(status: str) -> str:
-    text, _, address = status.strip().rpartition(" ")
-    assert text.endswith("Serves clients on"), status
-    return address
+def parse_address(status: str) -> str:
+    match = re.search(r"127\.0\.0\.1:\d+", status)
+    assert match, status
+    return match[0]
 
 
 def service() -> Service:
-    return Systemd() if Path("/run/systemd/system").is_dir() else ByHand()
+    return Systemd() if Path("/run/systemd/system").is_dir() else SimulatedSystemd()

@@ -1,4 +1,4 @@
-// Draws what is on the screen, and no more.
+// Draws the visible part of the timeline.
 
 let colour = {};
 const readColours = () => {
@@ -18,7 +18,7 @@ const line = (points, stroke, width, dash = []) => {
   pen.setLineDash([]);
 };
 
-// Text that fits, or its beginning.
+// Draws text, truncated to the available width.
 const write = (text, x, y, room, fill, font, align = "left") => {
   pen.font = font;
   pen.fillStyle = fill;
@@ -49,7 +49,7 @@ const drawArrow = (step, row, end) => {
   const [from, whole] = [laneX(step.lane), laneX(step.to)];
   const [top, bottom] = [rowY(row + 0.5), rowY(end)];
   const lost = isLost(step);
-  // What is lost ends on its way.
+  // The arrow of a lost message stops short of the receiver.
   const to = lost ? from + (whole - from) * 0.6 : whole;
   const [stroke, width, dash] = strokeOf(step);
   line([[from, top], [to, bottom]], stroke, width, dash);
@@ -109,11 +109,11 @@ const drawRow = (row) => {
   const room = Math.max(place.width + scroll.scrollLeft, place.text + 420) - place.text - 10;
   const who = write(whoOf(step), place.text, y, room, colour.faint, `${size}px ${colour.sans}`);
   const fill = isLost(step) || step.kind === "crash" ? colour.lost : step.late || step.kind === "fault" ? colour.late : colour.text;
-  const text = isLost(step) ? `✕ lost: ${step.text}` : step.late ? `${step.text} (${span(step.arrived - step.at)} on its way)` : step.text;
+  const text = isLost(step) ? `✕ lost: ${step.text}` : step.late ? `${step.text} (in flight for ${span(step.arrived - step.at)})` : step.text;
   const said = write(text, place.text + who + 10, y, room - who - 10, fill, `${size}px ${colour.sans}`);
   if (at !== began) return;
   const left = who + said + 24;
-  write("◀ here it began", place.text + left, y, room - left, colour.lost, `600 ${size}px ${colour.sans}`);
+  write("◀ start of the violation", place.text + left, y, room - left, colour.lost, `600 ${size}px ${colour.sans}`);
 };
 
 const drawLane = (lane, first, last) => {
@@ -167,7 +167,7 @@ const drawHeads = () => {
     let end = lane;
     while (end < lanes.length && lanes[end].kind === kind) end += 1;
     const [left, width] = [laneX(lane) - place.lane / 2, (end - lane) * place.lane];
-    const name = `${kindNames[kind]}${end - lane > 1 ? "s" : ""}${kind === "partition" ? ": visible/end" : ""}`;
+    const name = `${kindNames[kind]}${end - lane > 1 ? "s" : ""}${kind === "partition" ? ": LSO/end" : ""}`;
     write(name, left + width / 2, 12, width - 4, colour.faint, `11px ${colour.sans}`, "center");
     line([[left + 3, 20], [left + width - 3, 20]], colour.line, 2);
     lane = end;
@@ -217,7 +217,7 @@ const draw = () => {
   }
   drawHeads();
   pen.restore();
-  // How much work it was: as much as the screen is high, however long the run.
+  // The number of rows drawn, for tests. It depends on the viewport height, not on the length of the run.
   canvas.dataset.drawn = drawn;
   drawMap();
 };

@@ -1,4 +1,4 @@
-// What is said in words: the head of the page, and the step that is chosen.
+// The text panels: the page header and the details of the selected step.
 
 const element = (tag, text = "", properties = {}) => {
   const made = document.createElement(tag);
@@ -20,29 +20,29 @@ const fillHead = () => {
   const kinds = [
     ["lost message", "lost messages", isLost],
     ["late message", "late messages", (step) => step.late],
-    ["death", "deaths", (step) => step.kind === "crash"],
+    ["crash", "crashes", (step) => step.kind === "crash"],
     ["other fault", "other faults", (step) => step.kind === "fault"],
   ];
   for (const [one, many, is] of kinds) {
     const all = troubles.filter((at) => is(steps[at]));
     if (all.length === 0) continue;
-    parts.append(parts.childNodes.length === 0 ? "What went wrong on the way: " : "");
+    parts.append(parts.childNodes.length === 0 ? "Faults: " : "");
     parts.append(linkTo(all[0], `${all.length} ${all.length === 1 ? one : many}`));
   }
-  if (parts.childNodes.length === 0) parts.textContent = "Nothing was lost or late, and nobody died.";
+  if (parts.childNodes.length === 0) parts.textContent = "No lost or late messages, crashes or other faults.";
 };
 
 const fillFindings = () => {
   const findings = document.getElementById("findings");
   if (story.findings.length === 0) {
-    findings.append(element("div", "Every promise was kept: no oracle found anything.", { className: "fine" }));
+    findings.append(element("div", "All checks passed: no oracle reported a violation.", { className: "fine" }));
     return;
   }
   const row = ({ by, what, began }, first) => {
     const box = element("div", "", { className: first ? "finding" : "" });
     box.append(element("strong", `${by} `), what);
     if (began !== null) {
-      const link = linkTo(began, "where it began ↓");
+      const link = linkTo(began, "go to its start ↓");
       if (first) link.id = "began";
       box.append(" ", link);
     }
@@ -52,13 +52,13 @@ const fillFindings = () => {
   findings.append(first);
   if (story.findings.length > 1) {
     const others = element("details");
-    others.append(element("summary", `${story.findings.length - 1} more that may follow from it`));
+    others.append(element("summary", `${story.findings.length - 1} more, possibly with the same cause`));
     story.findings.slice(1).forEach((finding) => others.append(row(finding, false)));
     first.append(others);
   }
 };
 
-// Text in which each thing that has a number leads to all that is said of it.
+// Returns an element in which each record, transaction and producer number links to a search for it.
 const withNames = (tag, text, properties) => {
   const made = element(tag, "", properties);
   let from = 0;
@@ -74,20 +74,20 @@ const withNames = (tag, text, properties) => {
 };
 
 const kindWords = {
-  request: "a request", answer: "an answer", refused: "an answer that says no",
-  marker: "a transaction is ended in a partition", note: "", fault: "a fault", crash: "a death",
-  ready: "is there", part: "",
+  request: "request", answer: "response", refused: "error response",
+  marker: "transaction marker", note: "", fault: "fault", crash: "crash",
+  ready: "running", part: "",
 };
 
 const stateAt = (at) => {
   const rows = element("table");
   lanes.forEach((lane, index) => {
     const until = lastUntil(moves[index], steps[at].at);
-    let says = isDown(index, at) ? "is down" : "";
+    let says = isDown(index, at) ? "down" : "";
     if (until) {
       says = until.stable === until.end
-        ? `ends at offset ${until.end}, and all of it can be read`
-        : `ends at offset ${until.end}, and read_committed is shown what is before ${until.stable}`;
+        ? `log end offset ${until.end}; all records are stable`
+        : `log end offset ${until.end}; read_committed reads up to the last stable offset ${until.stable}`;
     }
     if (!says) return;
     const row = element("tr");
@@ -106,12 +106,12 @@ const showStep = () => {
   const said = element("div");
   const head = [`${seconds(step.at)} s`, whoOf(step), kindWords[step.kind]].filter(Boolean);
   said.append(element("h2", head.join(" · ")), withNames("p", step.text, { className: "said" }));
-  if (isLost(step)) said.append(element("p", "It never arrived."));
-  else if (step.to !== undefined) said.append(element("p", `It arrived after ${span(step.arrived - step.at)}.`));
+  if (isLost(step)) said.append(element("p", "The message was lost."));
+  else if (step.to !== undefined) said.append(element("p", `The message arrived after ${span(step.arrived - step.at)}.`));
   if (step.detail) said.append(withNames("pre", step.detail));
   const links = element("p");
-  if (step.request !== undefined) links.append(linkTo(step.request, "the request"));
-  if (answers.has(view.chosen)) links.append(linkTo(answers.get(view.chosen), "the answer"));
+  if (step.request !== undefined) links.append(linkTo(step.request, "go to request"));
+  if (answers.has(view.chosen)) links.append(linkTo(answers.get(view.chosen), "go to response"));
   if (links.childNodes.length > 0) said.append(links);
   const who = [step.lane, step.to].filter((lane) => lane !== undefined && step.kind !== "part" && lanes[lane].about);
   who.forEach((lane) => said.append(element("p", `${lanes[lane].name}: ${lanes[lane].about}`)));
@@ -119,7 +119,7 @@ const showStep = () => {
   const state = stateAt(view.chosen);
   if (state.childNodes.length > 0) {
     const box = element("div");
-    box.append(element("h2", "at this moment"), state);
+    box.append(element("h2", "state at this time"), state);
     panel.append(box);
   }
 };

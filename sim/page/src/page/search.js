@@ -1,4 +1,4 @@
-// Finds steps by what they say, and goes from one to another.
+// Searches steps by text and navigates between them.
 
 let texts = null;
 const textOf = (step) => `${seconds(step.at)} ${whoOf(step)} ${step.kind} ${isLost(step) ? "lost" : ""} `
@@ -8,7 +8,7 @@ const find = (text) => {
   const words = text.trim().toLowerCase();
   if (!words) return [];
   texts ??= steps.map((step) => textOf(step).toLowerCase());
-  // Record 1 is not record 12.
+  // "record 1" must not match "record 12".
   const number = /\d$/.test(words);
   const is = (all) => {
     for (let at = all.indexOf(words); at >= 0; at = all.indexOf(words, at + 1)) {
@@ -26,7 +26,7 @@ const count = document.getElementById("count");
 const sayCount = () => {
   const at = view.matches.indexOf(view.chosen);
   const all = view.matches.length;
-  count.textContent = !field.value.trim() ? "" : all === 0 ? "nothing" : at < 0 ? `${all} found` : `${at + 1} of ${all}`;
+  count.textContent = !field.value.trim() ? "" : all === 0 ? "no matches" : at < 0 ? `${all} found` : `${at + 1} of ${all}`;
 };
 
 const setSearch = (text) => {
@@ -41,7 +41,7 @@ const search = (text) => {
   else remember();
 };
 
-// The next one of some steps, or the one before; round the end.
+// Selects the next or previous step in a list, wrapping around at the ends.
 const go = (all, forward) => {
   if (all.length === 0) return;
   const next = forward ? all.find((at) => at > view.chosen) : all.findLast((at) => at < view.chosen);
@@ -55,7 +55,7 @@ const along = (forward) => {
   go(view.rows.filter((at) => steps[at].lane === lane || steps[at].to === lane), forward);
 };
 
-// The address names the step and the search, so that both can be sent to somebody.
+// Stores the selected step and the search in the URL, so that they can be shared.
 const remember = () => {
   const parts = [];
   if (view.chosen >= 0) parts.push(`step=${view.chosen}`);

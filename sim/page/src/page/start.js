@@ -1,4 +1,4 @@
-// Listens to the reader, and begins.
+// Registers the event handlers and starts the page.
 
 const zoom = (row) => {
   const middle = (scroll.scrollTop + place.height / 2) / view.row;
@@ -89,7 +89,7 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
 addEventListener("hashchange", followAddress);
 
 const minor = steps.filter((step) => step.minor).length;
-document.getElementById("all-text").textContent = `also ${minor} that tell little`;
+document.getElementById("all-text").textContent = `show ${minor} routine steps`;
 document.getElementById("all-label").hidden = minor === 0;
 readColours();
 fillHead();

@@ -1,4 +1,4 @@
-// The story as the page's script knows it: what the file says, and what follows from it.
+// Loads the timeline from the embedded JSON and builds indexes over it.
 
 const story = JSON.parse(document.getElementById("story").textContent);
 const { lanes, steps, offsets } = story;
@@ -12,7 +12,7 @@ const span = (us) => {
   if (us < 1e6) return `${(us / 1e3).toFixed(us < 1e4 ? 1 : 0)} ms`;
   return `${(us / 1e6).toFixed(1)} s`;
 };
-// Microseconds as the page writes them: a point of time as in its first column, else how long.
+// Reformats microseconds in text: times as in the first column, other values as durations.
 const readable = (text) => text
   .replace(/\bat (\d+) us\b/g, (_, us) => `at ${seconds(us)} s`)
   .replace(/\b(\d{3,}) us\b/g, (_, us) => span(us));
@@ -20,7 +20,7 @@ for (const step of steps) step.text = readable(step.text);
 for (const finding of story.findings) finding.what = readable(finding.what);
 const began = story.findings[0]?.began ?? -1;
 
-// What a step is about: who, or who and to whom.
+// Returns the lane of a step, or the sender and receiver of a message.
 const whoOf = (step) => {
   if (step.kind === "part") return "";
   const from = lanes[step.lane].name;
@@ -28,9 +28,9 @@ const whoOf = (step) => {
 };
 
 const troubles = [];
-// By request, its answer.
+// The response to each request.
 const answers = new Map();
-// By lane, the steps between which nobody was there.
+// For each lane, the ranges of steps during which it was down.
 const gaps = lanes.map(() => []);
 steps.forEach((step, at) => {
   if (isTrouble(step)) troubles.push(at);
@@ -42,11 +42,11 @@ steps.forEach((step, at) => {
 
 const isDown = (lane, at) => gaps[lane].some((gap) => gap.from <= at && at < gap.to);
 
-// By lane, how far it was and since when.
+// For each partition lane, its offset changes in time order.
 const moves = lanes.map(() => []);
 for (const [at, lane, stable, end] of offsets) moves[lane].push({ at, stable, end });
 
-// The last of what is sorted by time and not after a time; undefined before the first one.
+// Returns the last item at or before a time in a sorted list, or undefined if there is none.
 const lastUntil = (sorted, us) => {
   let [low, high] = [0, sorted.length];
   while (low < high) {

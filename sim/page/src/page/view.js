@@ -1,6 +1,6 @@
-// What is shown, how large, and where each thing is.
+// View state and layout: the visible rows, the zoom level and coordinates.
 
-const MOST_HEIGHT = 15e6; // A browser draws no element that is much higher.
+const MAX_HEIGHT = 15e6; // Browsers cannot render much taller elements.
 const TIME = 84;
 const ROW = 25;
 
@@ -10,16 +10,16 @@ const view = {
   chosen: -1,
   matches: [],
   found: new Set(),
-  // The steps that have a row, and for each step its row or, if it has none, the next one.
+  // The visible steps, and the row of each step (the next row if the step is hidden).
   rows: [],
   rowOf: new Uint32Array(steps.length + 1),
-  // Arrows over many rows: they may cross the screen without a row on it.
+  // Arrows that span many rows. They may cross the viewport although their own row is outside it.
   long: [],
 };
 
 const LONG = 40;
 
-// The first row at or after a time, or behind one, from a row on.
+// Returns the first row at or after a time (strictly after if `after`), starting at row `from`.
 const firstRow = (us, after, from) => {
   let [low, high] = [from, view.rows.length];
   while (low < high) {
@@ -31,7 +31,7 @@ const firstRow = (us, after, from) => {
   return low;
 };
 
-// Where the arrow of a row ends, counted in rows: before the first thing that comes after it arrived.
+// Returns the row at which an arrow ends: just before the first step after its arrival.
 const endOfArrow = (row) => {
   const step = steps[view.rows[row]];
   return isLost(step) ? row + 1 : firstRow(step.arrived, false, row + 1);
@@ -55,7 +55,7 @@ const chooseRows = () => {
   placeMoves();
 };
 
-// By lane: from which row on a partition was how far, the last one where several fall on one row.
+// For each partition lane, its offset changes by row. Only the last change in a row is kept.
 let shownMoves = [];
 const placeMoves = () => {
   shownMoves = moves.map((all) => {
@@ -81,11 +81,11 @@ const measure = () => {
   const left = width - TIME - 560;
   place.lane = Math.max(30, Math.min(104, Math.floor(left / Math.max(lanes.length, 1))));
   place.text = TIME + place.lane * lanes.length + 14;
-  // Names that do not fit stand upright.
+  // Draw the names vertically if they do not fit.
   pen.font = "600 13px sans-serif";
   place.upright = lanes.some((lane) => pen.measureText(lane.name).width > place.lane - 4);
   place.head = place.upright ? 112 : 46;
-  view.row = Math.min(view.row, MOST_HEIGHT / Math.max(view.rows.length, 1));
+  view.row = Math.min(view.row, MAX_HEIGHT / Math.max(view.rows.length, 1));
   const sharp = window.devicePixelRatio || 1;
   [place.width, place.height] = [width, height];
   canvas.width = Math.round(width * sharp);

@@ -1,4 +1,5 @@
-//! What a core input allocates, its world included: the same number on every machine.
+//! Limits the number of allocations per core input, including those of the world. The count is the
+//! same on every machine.
 
 use allocation_counter::measure;
 use verdict_sim::choices::Source;
@@ -10,11 +11,13 @@ use verdict_sim::world::{Given, Plan, World};
 
 const SEEDS: u64 = 40;
 
-/// Who adds one to what every input does will see it here. Requests that wait for a node's start make
-/// fewer inputs than those that are refused and come again, so that each of the others counts more.
+/// The limit catches a new allocation on the path of every input. Requests that wait for a node to
+/// start produce fewer inputs than requests that are rejected and retried, which raises the
+/// average.
 const ALLOCATIONS_PER_INPUT_MAX: u64 = 18;
 
-/// The inputs of a seed's world without its exam, much of whose work is no input of a node.
+/// Returns the number of inputs in a seed's world. Conformance checks are excluded, because much of
+/// their work is not node input.
 fn inputs_of(seed: u64) -> u64 {
     let run = run_world(|| {
         let mut choices = Source::seeded(seed);
@@ -26,16 +29,16 @@ fn inputs_of(seed: u64) -> u64 {
 }
 
 #[test]
-fn an_input_allocates_little_and_a_world_leaves_nothing_behind() {
+fn allocations_per_input_are_bounded_and_nothing_leaks() {
     let run_all = || -> u64 { (0..SEEDS).map(inputs_of).sum() };
-    // Once for what lives as long as the thread.
+    // Warm up once, to exclude allocations that live as long as the thread.
     let mut inputs = run_all();
     let info = measure(|| inputs = run_all());
     let per_input = info.count_total / inputs;
     assert!(
         per_input <= ALLOCATIONS_PER_INPUT_MAX,
-        "{} allocations for {inputs} inputs: {per_input} for each",
+        "{} allocations for {inputs} inputs: {per_input} per input",
         info.count_total
     );
-    assert_eq!(info.count_current, 0, "allocations left behind");
+    assert_eq!(info.count_current, 0, "leaked allocations");
 }

@@ -1,4 +1,5 @@
-//! One seed is one run: twice in a process, on another thread, and in another process.
+//! Tests that a seed always produces the same run: twice in one process, on another thread, and in
+//! another process.
 
 use std::process::{Command, Stdio};
 
@@ -12,7 +13,7 @@ fn plan(jobs: usize) -> Exploration {
 }
 
 #[test]
-fn a_seed_gives_the_same_trace_twice() {
+fn same_seed_gives_same_trace() {
     for seed in 0..SEEDS {
         let (first, second) = (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::quiet()));
         assert_eq!(first.hash, second.hash, "seed {seed}");
@@ -20,7 +21,7 @@ fn a_seed_gives_the_same_trace_twice() {
 }
 
 #[test]
-fn keeping_the_lines_of_a_trace_changes_nothing() {
+fn keeping_trace_lines_does_not_change_the_run() {
     for seed in 0..3 {
         let (quiet, kept) = (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::kept()));
         assert_eq!(quiet.hash, kept.hash, "seed {seed}");
@@ -28,7 +29,7 @@ fn keeping_the_lines_of_a_trace_changes_nothing() {
 }
 
 #[test]
-fn telling_a_run_for_a_page_changes_nothing() {
+fn building_a_timeline_does_not_change_the_run() {
     for seed in 0..SEEDS {
         let (quiet, told) = (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::quiet().told()));
         assert_eq!(quiet.hash, told.hash, "seed {seed}");
@@ -37,32 +38,32 @@ fn telling_a_run_for_a_page_changes_nothing() {
 }
 
 #[test]
-fn threads_do_not_disturb_each_other() {
+fn hash_is_independent_of_thread_count() {
     assert_eq!(explore(plan(1), |_, _| {}).hash, explore(plan(3), |_, _| {}).hash);
 }
 
 #[test]
-fn two_processes_agree() {
+fn hash_is_the_same_across_processes() {
     let hash = || {
         let output = Command::new(env!("CARGO_BIN_EXE_verdict-sim"))
             .args(["hash", "--seeds", &SEEDS.to_string()])
             .output()
-            .expect("the simulator runs");
-        String::from_utf8(output.stdout).expect("a hash is text")
+            .expect("the simulator starts");
+        String::from_utf8(output.stdout).expect("the output is UTF-8")
     };
     assert_eq!(hash(), hash());
 }
 
 #[test]
-fn a_reader_that_goes_away_ends_it_quietly() {
+fn closed_stdout_exits_quietly() {
     let mut explores = Command::new(env!("CARGO_BIN_EXE_verdict-sim"))
         .args(["explore", "--seeds", "5", "--jobs", "1"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the simulator runs");
+        .expect("the simulator starts");
     drop(explores.stdout.take());
-    let output = explores.wait_with_output().expect("it ends");
+    let output = explores.wait_with_output().expect("the simulator exits");
     assert!(output.status.success(), "{:?}", output.status);
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
 }

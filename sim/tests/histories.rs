@@ -1,17 +1,17 @@
-//! Histories as text.
+//! Tests the text format of histories.
 
 use verdict_sim::explore::history_of;
 use verdict_sim::history::History;
 use verdict_sim::world::{Given, Seed, Size};
 
 #[test]
-fn a_history_that_is_written_is_read_back() {
+fn history_round_trips_through_json_lines() {
     let seed = Seed { number: 3, given: Given { size: Some(Size::Large), ..Given::default() } };
-    let history = history_of(seed).expect("the seed has a world");
+    let history = history_of(seed).expect("the seed produces a history");
     let mut text = Vec::new();
-    history.write_json_lines(&mut text).expect("memory takes everything");
+    history.write_json_lines(&mut text).expect("writing to a Vec succeeds");
     let text = String::from_utf8(text).expect("JSON is UTF-8");
-    let read = History::from_json_lines(&text).expect("what was written can be read");
+    let read = History::from_json_lines(&text).expect("the serialized history parses");
     assert!(read.entries.len() > 100);
     assert_eq!(read.entries, history.entries);
 }

@@ -1,14 +1,18 @@
-//! The simulator as the test that cargo-mutants asks (`.cargo/mutants.toml`): seeds until one fails.
+//! The test that cargo-mutants runs (`.cargo/mutants.toml`). It runs seeds until one fails.
 //!
-//! `VERDICT_MUTANT_SEEDS` says how many; a few without it, which every test run has time for.
+//! `VERDICT_MUTANT_SEEDS` sets the number of seeds. The default is small enough for every test run.
 
 use verdict_sim::explore::{Exploration, explore};
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "how long a test looks is no setting of the broker")]
-fn standard_seeds_find_nothing_wrong() {
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the number of seeds is a test parameter, not broker configuration"
+)]
+fn standard_seeds_pass() {
     let wanted = std::env::var("VERDICT_MUTANT_SEEDS").ok();
-    let seeds = wanted.map_or(25, |number| number.parse().expect("a number of seeds"));
+    let seeds =
+        wanted.map_or(25, |number| number.parse().expect("VERDICT_MUTANT_SEEDS must be a number"));
     let plan = Exploration { seeds, jobs: 1, most_failures: 1, ..Exploration::default() };
     let summary = explore(plan, |_, _| {});
     if let Some((seed, failure)) = summary.failures.first() {

@@ -1,4 +1,4 @@
-//! Recorded runs: the same run from the file as from the seed.
+//! Tests that a recorded run replays exactly like its seed.
 
 use verdict_sim::canary;
 use verdict_sim::explore::run_seed;
@@ -7,7 +7,7 @@ use verdict_sim::scenario::Scenario;
 use verdict_sim::trace::Trace;
 
 #[test]
-fn a_recorded_seed_replays_with_the_hash_of_the_seed() {
+fn recorded_seed_replays_with_same_hash() {
     for seed in 0..12 {
         let (recorded, run) = RecordedRun::of_seed(seed);
         assert_eq!(run.hash, run_seed(seed, Trace::quiet()).hash, "seed {seed}");
@@ -16,11 +16,11 @@ fn a_recorded_seed_replays_with_the_hash_of_the_seed() {
 }
 
 #[test]
-fn a_file_replays_with_the_hash_it_names_and_by_the_oracle_it_names() {
-    let (recorded, run) = canary::ring().expect("a lying disk is found");
-    let failure = run.failure.as_ref().expect("it was found by an oracle");
-    let text = recorded.to_file(Some(7), &run, failure, "abc").expect("it is plain data");
-    let scenario = Scenario::parse(&text).expect("it was written so");
+fn recorded_file_replays_with_same_hash_and_violation() {
+    let (recorded, run) = canary::ring().expect("the canary detects a disk that ignores syncs");
+    let failure = run.failure.as_ref().expect("an oracle reported a violation");
+    let text = recorded.to_file(Some(7), &run, failure, "abc").expect("the run serializes");
+    let scenario = Scenario::parse(&text).expect("the serialized run parses");
     let again = scenario.run(Trace::quiet());
     assert_eq!(again.failure.as_ref(), Some(failure));
     assert_eq!(scenario.differences("abc", &again), Vec::<String>::new());
@@ -28,11 +28,11 @@ fn a_file_replays_with_the_hash_it_names_and_by_the_oracle_it_names() {
 }
 
 #[test]
-fn a_file_of_another_commit_says_so_and_runs() {
-    let (recorded, run) = canary::ring().expect("a lying disk is found");
-    let failure = run.failure.as_ref().expect("it was found by an oracle");
-    let text = recorded.to_file(None, &run, failure, "abc").expect("it is plain data");
-    let scenario = Scenario::parse(&text).expect("it was written so");
+fn file_from_another_commit_runs_and_reports_the_difference() {
+    let (recorded, run) = canary::ring().expect("the canary detects a disk that ignores syncs");
+    let failure = run.failure.as_ref().expect("an oracle reported a violation");
+    let text = recorded.to_file(None, &run, failure, "abc").expect("the run serializes");
+    let scenario = Scenario::parse(&text).expect("the serialized run parses");
     let again = scenario.run(Trace::quiet());
     assert_eq!(scenario.differences("def", &again), ["recorded on commit abc, this is def"]);
     assert!(again.failure.is_some());

@@ -1,4 +1,4 @@
-//! Every scenario and every saved seed, replayed.
+//! Replays every scenario and every saved seed.
 
 use std::path::{Path, PathBuf};
 
@@ -33,11 +33,11 @@ fn replay_all(folder: &str) {
 }
 
 #[test]
-fn every_scenario_ends_as_it_is_to() {
+fn every_scenario_has_its_expected_result() {
     replay_all("scenarios");
 }
 
 #[test]
-fn every_saved_seed_ends_as_it_is_to() {
+fn every_saved_seed_has_its_expected_result() {
     replay_all("seeds");
 }

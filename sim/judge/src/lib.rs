@@ -1,11 +1,12 @@
-//! What clients of a broker saw, and the judges of it.
+//! Records the operations that clients of a broker observed, and checks them.
 //!
-//! * [`history`]: the events that a client can tell of, as a list and as a text file.
-//! * [`oracles`]: each reads a history and says what no exactly-once broker may do.
+//! * [`history`]: the events that a client can observe, as a list and as a text file.
+//! * [`oracles`]: each oracle checks a history against one guarantee of an exactly-once broker.
 //!
 //! # Rules
-//! * Nothing here knows a broker, its memory, or the simulated world. So the simulator, the server
-//!   in its own tests and a recorded Apache Kafka have the same judges.
+//! * This crate does not depend on a broker, its internal state or the simulated world. The same
+//!   oracles therefore check the simulator, the server in its own tests and histories recorded from
+//!   Apache Kafka.
 
 pub mod history;
 pub mod oracles;

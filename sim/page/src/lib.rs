@@ -1,27 +1,28 @@
-//! What happened in a run, as one HTML file to look at.
+//! Renders the timeline of a run as a single HTML file.
 //!
-//! * [`Story`]: clients, brokers, coordinators and partitions, and what went on between them.
-//! * [`render()`]: the file. It needs no network, no fonts and no other file.
+//! * [`Story`]: clients, brokers, coordinators and partitions, and the messages between them.
+//! * [`render()`]: produces the file. It needs no network, fonts or other files.
 //!
 //! # Rules
-//! * Nothing here knows a broker, an oracle or the simulated world: whoever saw a run can tell it.
-//! * All text is data. It reaches the page as escaped JSON, and its elements as text only.
+//! * This crate does not depend on a broker, an oracle or the simulated world, so any test harness
+//!   can use it.
+//! * All text is data. It is embedded as escaped JSON and inserted into elements only as text.
 //!
-//! # To tell a story
+//! # Example
 //! ```
-//! use verdict_page::{Kind, LaneKind, Story, render};
+//! use verdict_page::{LaneKind, StepKind, Timeline, render};
 //!
-//! let mut story = Story::new("an answer is lost");
-//! let client = story.lane(LaneKind::Client, "t1", "a transactional producer");
-//! let broker = story.lane(LaneKind::Broker, "b0", "");
-//! let request = story.send(100, client, broker, Kind::Request, "EndTxn: commit transaction 1");
-//! story.arrive(request, 150);
-//! let answer = story.send(200, broker, client, Kind::Answer, "EndTxn: done");
-//! story.steps[answer].answer_to = Some(request);
-//! // Nobody says that it arrives: it is lost.
-//! story.find("O8", "transaction 1 was committed, and its client does not know");
-//! assert_eq!(story.findings[0].began, Some(request), "that names transaction 1 first");
-//! assert!(render(&story).contains("an answer is lost"));
+//! let mut timeline = Timeline::new("a response is lost");
+//! let client = timeline.lane(LaneKind::Client, "t1", "a transactional producer");
+//! let broker = timeline.lane(LaneKind::Broker, "b0", "");
+//! let request = timeline.send(100, client, broker, StepKind::Request, "commit transaction 1");
+//! timeline.arrive(request, 150);
+//! let response = timeline.send(200, broker, client, StepKind::Answer, "committed");
+//! timeline.steps[response].answer_to = Some(request);
+//! // Without a call to `arrive`, the response is shown as lost.
+//! timeline.add_violation("O8", "transaction 1 was committed without an acknowledgement");
+//! assert_eq!(timeline.findings[0].began, Some(request), "first mention of transaction 1");
+//! assert!(render(&timeline).contains("a response is lost"));
 //! ```
 
 mod names;

@@ -1,12 +1,13 @@
-//! Finds the step where a finding began, by what both call alike.
+//! Finds the step at which a violation began, by matching the records, transactions and times that
+//! it mentions.
 
 use crate::story::{Kind, Step, StepId};
 
-/// What has a number of its own in a whole run, the most telling first.
+/// The kinds of object whose numbers are unique within a run, most specific first.
 const NUMBERED: [&str; 2] = ["record", "transaction"];
 
-/// The first step that speaks of what `text` names: a record, else a transaction, else a moment
-/// (`at 120 us`). Without any of them the first fault.
+/// Returns the first step that mentions a record in `text` or, failing that, a transaction. Falls
+/// back to the step at a time in `text` (`at 120 us`), and then to the first fault.
 pub(crate) fn first_named(steps: &[Step], text: &str) -> Option<StepId> {
     let named = NUMBERED.iter().flat_map(|word| numbers_after(text, word).map(move |n| (word, n)));
     let by_name = |(word, number): (&&str, u64)| {
@@ -21,7 +22,8 @@ pub(crate) fn first_named(steps: &[Step], text: &str) -> Option<StepId> {
     named.into_iter().find_map(by_name).or_else(at).or_else(fault)
 }
 
-/// The numbers that follow a word: 7 and 8 of `record 7, record 8`, and of `records 7, 8`.
+/// Returns the numbers that follow a word: 7 and 8 for both `record 7, record 8` and `records 7,
+/// 8`.
 fn numbers_after<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = u64> + 'a {
     let begins = text.match_indices(word).filter(|&(at, _)| {
         !text[..at].ends_with(|before: char| before.is_alphanumeric() || before == '_')
@@ -43,27 +45,27 @@ mod tests {
     use crate::story::{LaneKind, Story};
 
     #[test]
-    fn numbers_are_found_behind_their_word() {
+    fn numbers_are_parsed_after_their_keyword() {
         let of = |text| numbers_after(text, "record").collect::<Vec<_>>();
-        assert_eq!(of("record 7 is torn, record 12 is not"), [7, 12]);
-        assert_eq!(of("showed the batch at 0, records [14, 15]; there is Some"), [14, 15]);
+        assert_eq!(of("record 7 is visible, record 12 is not"), [7, 12]);
+        assert_eq!(of("returned the batch at offset 0 with records [14, 15], but"), [14, 15]);
         assert_eq!(of("records 7, 8"), [7, 8]);
         assert!(of("a prerecord 7, record x, record").is_empty());
     }
 
     #[test]
-    fn a_finding_leads_to_the_first_step_that_names_the_same() {
+    fn violation_links_to_first_step_with_same_object() {
         let mut story = Story::new("");
         let lane = story.lane(LaneKind::Client, "c", "");
         story.note(10, lane, Kind::Note, "begins transaction 3");
         story.note(20, lane, Kind::Request, "Produce: record 71");
         story.note(30, lane, Kind::Request, "Produce: record 7 of transaction 3");
-        story.note(40, lane, Kind::Crash, "dies");
+        story.note(40, lane, Kind::Crash, "crashes");
         for (what, began) in [
-            ("transaction 3 was committed, its record 7 is not visible", 2),
-            ("transaction 3 is torn", 0),
-            ("LSO went back from 9 to 0 at 25 us", 1),
-            ("a log refused what its own broker wrote", 3),
+            ("transaction 3 was committed, but its record 7 is not visible", 2),
+            ("transaction 3 is not atomic", 0),
+            ("the LSO decreased from 9 to 0 at 25 us", 1),
+            ("a log rejected an internal record as too large", 3),
         ] {
             assert_eq!(first_named(&story.steps, what), Some(began), "{what}");
         }

@@ -1,4 +1,4 @@
-//! Writes the file: the page's own parts, and the story as data in the middle.
+//! Builds the HTML file from the template, the style sheet, the scripts and the timeline as JSON.
 
 use serde::Serialize;
 
@@ -6,7 +6,7 @@ use crate::story::{Fate, Kind, Lane, LaneKind, StepId, Story};
 
 const PAGE: &str = include_str!("page/page.html");
 const STYLE: &str = include_str!("page/page.css");
-/// They share one scope, in this order.
+/// The scripts. They share one scope and run in this order.
 const SCRIPTS: [&str; 6] = [
     include_str!("page/story.js"),
     include_str!("page/view.js"),
@@ -16,7 +16,7 @@ const SCRIPTS: [&str; 6] = [
     include_str!("page/start.js"),
 ];
 
-/// What the page reads: steps in the order of time, and places in that order.
+/// The JSON that the page reads. Steps are sorted by time, and step indexes refer to that order.
 #[derive(Serialize)]
 struct Data<'a> {
     title: &'a str,
@@ -38,7 +38,7 @@ struct StepData<'a> {
     detail: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     to: Option<usize>,
-    /// When it arrived; of a message without it, it was lost.
+    /// When the message arrived. A message without this field was lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     arrived: Option<u64>,
     #[serde(skip_serializing_if = "is_false")]
@@ -56,12 +56,12 @@ struct FindingData<'a> {
     began: Option<usize>,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a reference")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 const fn is_false(value: &bool) -> bool {
     !*value
 }
 
-/// The lanes that are shown, by kind; and for each lane of the story where it is now.
+/// Returns the visible lanes sorted by kind, and the new index of each original lane.
 fn arrange(story: &Story) -> (Vec<&Lane>, Vec<Option<usize>>) {
     let mut is_used = vec![false; story.lanes.len()];
     let of_steps = story.steps.iter().filter(|step| step.kind != Kind::Part);
@@ -139,11 +139,11 @@ fn data(story: &Story) -> Data<'_> {
     }
 }
 
-/// A story as an HTML file.
+/// Renders a timeline as an HTML file.
 #[must_use]
 pub fn render(story: &Story) -> String {
-    let data = serde_json::to_string(&data(story)).expect("numbers and text are JSON");
-    // Nothing in it can end the element that holds it, or begin another one.
+    let data = serde_json::to_string(&data(story)).expect("numbers and strings serialize to JSON");
+    // Escape the data so that it cannot close its element or open another one.
     let data = data.replace('<', "\\u003c").replace('&', "\\u0026");
     let title = story.title.replace('&', "&amp;").replace('<', "&lt;");
     let parts = [
@@ -152,10 +152,11 @@ pub fn render(story: &Story) -> String {
         ("{{story}}", &data),
         ("{{script}}", &SCRIPTS.concat()),
     ];
-    // One after the other, and never inside what was put in before.
+    // Substitute in order, and never inside text that was already inserted.
     let (mut page, mut rest) = (String::new(), PAGE);
     for (name, part) in parts {
-        let (before, after) = rest.split_once(name).expect("the page has a place for each part");
+        let (before, after) =
+            rest.split_once(name).expect("the template has a placeholder for each part");
         page.push_str(before);
         page.push_str(part);
         rest = after;
@@ -169,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_ends_the_data_or_becomes_markup() {
+    fn text_cannot_escape_the_json_or_become_markup() {
         let nasty = "</script><script>alert(1)</script><!-- {{script}} &lt;";
         let mut story = Story::new(nasty);
         story.facts.push((nasty.to_owned(), nasty.to_owned()));
@@ -181,15 +182,16 @@ mod tests {
         for sign in ["<script", "</script", "<!--", "</title"] {
             assert_eq!(page.matches(sign).count(), plain.matches(sign).count(), "{sign}");
         }
-        let (_, data) = page.split_once("type=\"application/json\">").expect("it holds data");
-        let (data, _) = data.split_once("</script>").expect("which ends");
+        let (_, data) =
+            page.split_once("type=\"application/json\">").expect("the page has a JSON element");
+        let (data, _) = data.split_once("</script>").expect("the JSON element is closed");
         let data: serde_json::Value = serde_json::from_str(data).expect("the data is JSON");
         assert_eq!(data["title"], nasty);
         assert_eq!(data["steps"][0]["detail"], nasty);
     }
 
     #[test]
-    fn steps_are_put_in_the_order_of_time_and_are_still_found() {
+    fn steps_are_sorted_by_time_and_references_are_updated() {
         let mut story = Story::new("");
         let unused = story.lane(LaneKind::Client, "unused", "");
         let broker = story.lane(LaneKind::Broker, "b0", "");
@@ -204,19 +206,22 @@ mod tests {
             began: Some(answer),
         });
         let data = data(&story);
-        assert_eq!(data.lanes[0].name, "c1", "clients come first, lane {unused} not at all");
+        assert_eq!(
+            data.lanes[0].name, "c1",
+            "clients come first and the unused lane {unused} is omitted"
+        );
         assert_eq!((data.steps[0].at, data.steps[0].lane, data.steps[0].to), (10, 0, Some(1)));
-        assert_eq!(data.steps[0].arrived, Some(10), "nothing arrives before it leaves");
+        assert_eq!(data.steps[0].arrived, Some(10), "a message cannot arrive before it is sent");
         assert_eq!((data.steps[1].request, data.steps[1].arrived), (Some(0), None));
         assert_eq!(data.findings[0].began, Some(1));
     }
 
     #[test]
-    fn places_that_do_not_exist_are_left_out() {
+    fn references_to_unknown_lanes_are_dropped() {
         let mut story = Story::new("");
         let client = story.lane(LaneKind::Client, "c1", "");
-        story.send(1, client, 7, Kind::Request, "to nobody");
-        story.note(2, 9, Kind::Note, "of nobody");
+        story.send(1, client, 7, Kind::Request, "to an unknown lane");
+        story.note(2, 9, Kind::Note, "on an unknown lane");
         story.offsets.push(crate::Offsets { at_us: 3, lane: client, last_stable: 1, end: 1 });
         let data = data(&story);
         assert_eq!((data.steps.len(), data.steps[0].to, data.offsets.len()), (1, None, 0));

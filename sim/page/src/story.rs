@@ -1,163 +1,162 @@
-//! The plain data of a run: lanes, steps, offsets, findings.
+//! The data model of a timeline: lanes, steps, offsets and violations.
 
 use serde::Serialize;
 
 use crate::names::first_named;
 
-/// The place of a lane in [`Story::lanes`].
+/// An index into [`Story::lanes`].
 pub type LaneId = usize;
-/// The place of a step in [`Story::steps`].
+/// An index into [`Story::steps`].
 pub type StepId = usize;
 
-/// A run that somebody saw.
+/// The timeline of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Story {
-    /// What it is, in one sentence.
+    /// A one-sentence description of the run.
     pub title: String,
-    /// What there is to know of it besides: a name and a value each, such as the command that
-    /// runs it again.
+    /// Additional information as name and value pairs, such as the command that reproduces the run.
     pub facts: Vec<(String, String)>,
-    /// Whoever takes part. They are shown by kind, in this order among their like; one of which
-    /// nothing is told is left out.
+    /// The participants. They are grouped by kind and keep this order within a kind. A lane without
+    /// steps or offsets is omitted.
     pub lanes: Vec<Lane>,
-    /// What happened. The page puts it in the order of time; at one time in this order.
+    /// The events. The page sorts them by time, and steps with the same time keep this order.
     pub steps: Vec<Step>,
-    /// How far partitions were, whenever that changed.
+    /// The offsets of the partitions, with one entry per change.
     pub offsets: Vec<Offsets>,
-    /// What was found at fault; the first one is shown first.
+    /// The violations. The page opens at the first one.
     pub findings: Vec<Finding>,
 }
 
-/// Somebody, or something, that takes part.
+/// A participant in the run, shown as one column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Lane {
-    /// What it is.
+    /// The kind of participant.
     pub kind: LaneKind,
-    /// Its name, short enough for the head of a column.
+    /// A name that is short enough for a column header.
     pub name: String,
-    /// What it is and does, in a few words; may be empty.
+    /// A short description. May be empty.
     pub about: String,
 }
 
-/// What a lane is.
+/// The kind of participant that a lane shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LaneKind {
-    /// A producer, a consumer, a tool.
+    /// A producer, a consumer or a tool.
     Client,
     /// A broker.
     Broker,
-    /// Who decides transactions.
+    /// A transaction coordinator.
     Coordinator,
     /// A partition.
     Partition,
 }
 
-/// Something that happened.
+/// An event in the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// When it happened or, of a message, when it left; microseconds since the run began.
+    /// The time of the event, or the send time of a message, in microseconds since the start of the
+    /// run.
     pub at_us: u64,
-    /// Where.
+    /// The lane of the event, or the sender of a message.
     pub lane: LaneId,
-    /// What it is.
+    /// The kind of step.
     pub kind: Kind,
-    /// Of a message: to whom, and what became of it.
+    /// For a message, its destination and delivery status.
     pub trip: Option<Trip>,
-    /// What happened, in one line. What has a number is called the same everywhere, as in `record 7`
-    /// and `transaction 3`: a finding that names it leads to the first step that does.
+    /// A one-line description. Always refer to numbered objects in the form `record 7` or
+    /// `transaction 3`, because a violation links to the first step that mentions the same object.
     pub text: String,
-    /// More to read for whoever asks; may be empty, and have several lines.
+    /// Details that are shown when the step is selected. May be empty or have several lines.
     pub detail: String,
-    /// Of an answer: the request.
+    /// For a response, its request.
     pub answer_to: Option<StepId>,
-    /// What happens all the time and tells little, such as a poll without records. It is hidden until
-    /// somebody asks for everything.
+    /// Whether this is a routine step, such as an empty poll. Routine steps are hidden by default.
     pub is_minor: bool,
 }
 
-/// What a step is.
+/// The kind of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// A message that asks.
+    /// A request.
     Request,
-    /// A message that answers.
+    /// A successful response.
     Answer,
-    /// An answer that says no.
+    /// An error response.
     Refused,
-    /// A message of a coordinator that ends a transaction in a partition.
+    /// A transaction marker that a coordinator sends to a partition.
     Marker,
-    /// Something that its lane does or learns.
+    /// A local event on one lane.
     Note,
-    /// A fault that is no death: a pause, a jump of the clock, a write that fails.
+    /// A fault other than a crash, such as a pause, a clock jump or a failed write.
     Fault,
-    /// A broker or a client dies.
+    /// A broker or a client crashes.
     Crash,
-    /// It is there again.
+    /// A broker or a client is running again.
     Ready,
-    /// The run enters its next part. Its lane does not matter.
+    /// The run enters its next phase. The lane is ignored.
     Part,
 }
 
-/// Where a message goes.
+/// The destination and delivery status of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trip {
-    /// To whom.
+    /// The receiving lane.
     pub to: LaneId,
-    /// What became of it.
+    /// The delivery status.
     pub fate: Fate,
 }
 
-/// What became of a message.
+/// The delivery status of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It never arrived.
+    /// The message never arrived.
     Lost,
-    /// It arrived, at this microsecond.
+    /// The message arrived at this time, in microseconds.
     Arrived(u64),
-    /// It arrived, at this microsecond, and so late that it matters.
+    /// The message arrived at this time, in microseconds, after a significant delay.
     Late(u64),
 }
 
-/// How far a partition is, from a point of time on.
+/// The offsets of a partition from a given time on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offsets {
-    /// Since when, in microseconds.
+    /// The time of the change, in microseconds.
     pub at_us: u64,
     /// The partition.
     pub lane: LaneId,
-    /// The last stable offset: up to where read_committed may read.
+    /// The last stable offset, up to which read_committed consumers may read.
     pub last_stable: i64,
-    /// The offset behind the last record.
+    /// The log end offset.
     pub end: i64,
 }
 
-/// Something that is not as it has to be.
+/// A violation to show on the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Who says so: an oracle such as `O1`.
+    /// The check that reported it, for example the oracle `O1`.
     pub by: String,
-    /// What is wrong.
+    /// A description of the violation.
     pub what: String,
-    /// The step where it began, as far as somebody knows.
+    /// The step at which it began, if known.
     pub began: Option<StepId>,
 }
 
 impl Story {
-    /// A story in which nothing has happened yet.
+    /// Creates an empty timeline.
     #[must_use]
     pub fn new(title: impl Into<String>) -> Self {
         Self { title: title.into(), ..Self::default() }
     }
 
-    /// Somebody else takes part.
+    /// Adds a participant.
     pub fn lane(&mut self, kind: LaneKind, name: impl Into<String>, about: &str) -> LaneId {
         self.lanes.push(Lane { kind, name: name.into(), about: about.to_owned() });
         self.lanes.len() - 1
     }
 
-    /// Something happens at one lane.
+    /// Adds a local event to one lane.
     pub fn note(
         &mut self,
         at_us: u64,
@@ -178,7 +177,7 @@ impl Story {
         self.steps.len() - 1
     }
 
-    /// A message leaves. It is lost unless it is said to arrive.
+    /// Adds a message. It is shown as lost unless its arrival is recorded.
     pub fn send(
         &mut self,
         at_us: u64,
@@ -192,12 +191,12 @@ impl Story {
         step
     }
 
-    /// A message arrives.
+    /// Records the arrival of a message.
     pub fn arrive(&mut self, step: StepId, at_us: u64) {
         self.end_trip(step, Fate::Arrived(at_us));
     }
 
-    /// A message arrives so late that it matters.
+    /// Records the arrival of a significantly delayed message.
     pub fn arrive_late(&mut self, step: StepId, at_us: u64) {
         self.end_trip(step, Fate::Late(at_us));
     }
@@ -208,8 +207,8 @@ impl Story {
         }
     }
 
-    /// Something is at fault. Where it began is the first step that speaks of what the finding
-    /// names; to be called when all steps are told.
+    /// Adds a violation and links it to the first step that mentions the same record or
+    /// transaction. Call this after adding all steps.
     pub fn find(&mut self, by: impl Into<String>, what: impl Into<String>) {
         let what = what.into();
         let began = first_named(&self.steps, &what);

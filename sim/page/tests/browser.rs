@@ -1,11 +1,11 @@
-//! The page in a browser, used as a reader does. Where there is no Chromium nothing is checked.
+//! Tests the page in a headless browser. The tests are skipped if Chromium is not installed.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use verdict_page::{Kind, LaneKind, Offsets, Story, render};
 
-/// A Chromium of this machine.
+/// Returns the path of an installed Chromium.
 fn browser() -> Option<PathBuf> {
     let names = ["chromium", "chromium-browser", "google-chrome"];
     let folders = ["/usr/bin", "/usr/local/bin", "/snap/bin"];
@@ -13,12 +13,12 @@ fn browser() -> Option<PathBuf> {
     all.find(|path| path.exists())
 }
 
-/// What a script sees that runs in the page as its reader; `None` without a browser. It calls `done`
-/// with what it has seen.
+/// Runs a script in the rendered page and returns the value that it passes to `done`, as JSON.
+/// Returns `None` if no browser is installed.
 fn read(name: &str, story: &Story, script: &str) -> Option<String> {
     let browser = browser()?;
     let folder = std::env::temp_dir().join(format!("verdict-page-{name}-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("the temporary folder can be written");
+    std::fs::create_dir_all(&folder).expect("the temporary directory is writable");
     let reader = format!(
         "<script>(async () => {{
           const byId = (id) => document.getElementById(id);
@@ -34,7 +34,7 @@ fn read(name: &str, story: &Story, script: &str) -> Option<String> {
     );
     let page = render(story).replace("</body>", &format!("<p id=\"seen\"></p>{reader}</body>"));
     let file = folder.join("page.html");
-    std::fs::write(&file, page).expect("the folder can be written");
+    std::fs::write(&file, page).expect("the temporary directory is writable");
     let output = Command::new(browser)
         .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run"])
         .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
@@ -42,17 +42,18 @@ fn read(name: &str, story: &Story, script: &str) -> Option<String> {
         .arg(format!("--user-data-dir={}", folder.join("browser").display()))
         .arg(format!("file://{}", file.display()))
         .output()
-        .expect("the browser runs");
+        .expect("the browser starts");
     let shown = String::from_utf8_lossy(&output.stdout).into_owned();
-    // What stays of it is the system's to clean.
+    // Ignore errors, since leftovers are in the system's temporary directory.
     let _ = std::fs::remove_dir_all(&folder);
     let (_, seen) = shown.split_once("<p id=\"seen\">").unwrap_or_else(|| {
-        panic!("the browser shows no page: {}", String::from_utf8_lossy(&output.stderr))
+        panic!("the browser did not render the page: {}", String::from_utf8_lossy(&output.stderr))
     });
     Some(seen.split("</p>").next().unwrap_or_default().to_owned())
 }
 
-/// A client that sends records 1 to `count`, one after the other, and is answered.
+/// Returns a timeline in which a client sends records 1 to `count` in sequence. Every 50th response
+/// is lost.
 fn story_of(count: u64) -> Story {
     let mut story = Story::new("records");
     let client = story.lane(LaneKind::Client, "client </script><b>1", "");
@@ -63,7 +64,7 @@ fn story_of(count: u64) -> Story {
         let text = format!("Produce: record {record}");
         let asked = story.send(at_us, client, broker, Kind::Request, text);
         story.arrive(asked, at_us + 100);
-        let answer = story.send(at_us + 200, broker, client, Kind::Answer, "taken");
+        let answer = story.send(at_us + 200, broker, client, Kind::Answer, "accepted");
         story.steps[answer].answer_to = Some(asked);
         if record % 50 != 0 {
             story.arrive(answer, at_us + 300);
@@ -75,7 +76,7 @@ fn story_of(count: u64) -> Story {
 }
 
 #[test]
-fn a_reader_finds_a_record_and_goes_from_match_to_match() {
+fn search_finds_records_and_steps_through_matches() {
     let script = "
         type('record 1');
         const first = byId('count').textContent;
@@ -87,14 +88,17 @@ fn a_reader_finds_a_record_and_goes_from_match_to_match() {
         type('no such thing');
         done([first, said, second, byId('count').textContent, document.querySelectorAll('b').length]);";
     let Some(seen) = read("search", &story_of(120), script) else { return };
-    let expected = r#"["1 found","Produce: record 1","2 of 2","nothing",0]"#;
-    assert_eq!(seen, expected, "record 1 is not record 12, and a name is no markup");
+    let expected = r#"["1 found","Produce: record 1","2 of 2","no matches",0]"#;
+    assert_eq!(
+        seen, expected,
+        "record 1 must not match record 12, and lane names must not be parsed as markup"
+    );
 }
 
 #[test]
-fn the_finding_leads_to_the_step_where_it_began() {
+fn violation_link_scrolls_to_its_first_step() {
     let mut story = story_of(3_000);
-    story.find("O1", "record 2500 was acknowledged and is not in the log");
+    story.find("O1", "record 2500 was acknowledged, but is missing from the log");
     let script = "
         const scrolled = byId('scroll').scrollTop;
         byId('began').click();
@@ -105,7 +109,7 @@ fn the_finding_leads_to_the_step_where_it_began() {
 }
 
 #[test]
-fn drawing_a_long_run_is_no_more_work_than_what_the_screen_shows() {
+fn drawing_is_limited_to_the_visible_rows() {
     let script = "
         const work = [];
         for (const part of [0, 0.5, 1]) {
@@ -117,5 +121,5 @@ fn drawing_a_long_run_is_no_more_work_than_what_the_screen_shows() {
         const dots = new Uint32Array(byId('picture').getContext('2d').getImageData(0, 0, width, height).data.buffer);
         done([Math.max(...work) < 120, Math.min(...work) > 10, new Set(dots).size > 10]);";
     let Some(seen) = read("long", &story_of(10_000), script) else { return };
-    assert_eq!(seen, "[true,true,true]", "little is drawn, something is, and in colours");
+    assert_eq!(seen, "[true,true,true]", "expected few but some rows drawn, in several colours");
 }

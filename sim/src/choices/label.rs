@@ -1,16 +1,16 @@
-//! The names of the decisions a world makes. Every fault has its own.
+//! The labels of the decisions that a world makes. Every fault has its own label.
 
-/// What a label is about.
+/// The category of a label.
 enum Kind {
-    /// What the seed's world looks like.
+    /// The configuration of the seed's world.
     Config,
-    /// What clients do.
+    /// The actions of clients.
     Workload,
-    /// When things happen that nobody made faulty.
+    /// The timing of events in the absence of faults.
     Schedule,
-    /// Whether a fault strikes; its first choice says yes or no.
+    /// Whether a fault fires.
     Fault,
-    /// How hard a fault that struck is.
+    /// The parameters of a fault that fired.
     Detail,
 }
 
@@ -25,13 +25,13 @@ macro_rules! labels {
             /// All labels, in the order of their discriminants.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The name in recorded choices.
+            /// Returns the name used in choice logs.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
-            /// Whether it decides that a fault strikes.
+            /// Returns whether this label decides if a fault fires.
             #[must_use]
             pub const fn is_fault(self) -> bool {
                 matches!(match self { $(Self::$name => Kind::$kind,)* }, Kind::Fault)
@@ -41,37 +41,37 @@ macro_rules! labels {
 }
 
 labels! {
-    /// Whether a kind of fault exists in this seed.
+    /// Whether a kind of fault is enabled in this seed.
     FaultOn: Config = "config.fault.on",
-    /// How often a fault strikes when it exists.
+    /// The rate of an enabled fault.
     FaultRate: Config = "config.fault.rate",
-    /// Number of partitions, clients, operations.
+    /// The number of partitions, clients and operations.
     Size: Config = "config.size",
-    /// A property of the broker.
+    /// A broker configuration property.
     Property: Config = "config.property",
-    /// Entropy that the driver of a node hands it.
+    /// The entropy that the driver passes to a node.
     Entropy: Schedule = "config.entropy",
-    /// Which kind of client.
+    /// The kind of client.
     ClientKind: Workload = "client.kind",
-    /// Which operation a client does next.
+    /// A client's next operation.
     Operation: Workload = "client.operation",
-    /// To which partition, group or topic.
+    /// The target partition, group or topic.
     Target: Workload = "client.target",
-    /// How many records.
+    /// The number of records.
     Count: Workload = "client.count",
     /// Commit or abort.
     Decision: Workload = "client.decision",
-    /// How long a client thinks.
+    /// A client's think time.
     Think: Workload = "client.think",
-    /// A client dies.
+    /// A client crashes.
     ClientDies: Fault = "client.dies",
-    /// How long a client stays away once it died.
+    /// How long a crashed client stays down.
     Away: Detail = "client.away",
     /// A client is paused.
     ClientPaused: Fault = "client.paused",
-    /// For how long a client is paused.
+    /// How long a client is paused.
     ClientPause: Detail = "client.pause",
-    /// How long a message travels.
+    /// The network latency of a message.
     Latency: Schedule = "net.latency",
     /// How long a file operation takes.
     DiskLatency: Schedule = "disk.latency",
@@ -79,15 +79,15 @@ labels! {
     RestartDelay: Schedule = "node.restart.delay",
     /// A request is lost.
     RequestLost: Fault = "net.request.lost",
-    /// A request is late.
+    /// A request is delayed.
     RequestDelayed: Fault = "net.request.delayed",
     /// A request arrives twice.
     RequestRepeated: Fault = "net.request.repeated",
-    /// An answer is lost.
+    /// A response is lost.
     ResponseLost: Fault = "net.response.lost",
-    /// An answer is late.
+    /// A response is delayed.
     ResponseDelayed: Fault = "net.response.delayed",
-    /// How long a delayed message travels.
+    /// The latency of a delayed message.
     LongDelay: Detail = "net.delay",
     /// A write fails.
     WriteFails: Fault = "disk.write.fails",
@@ -95,31 +95,31 @@ labels! {
     SyncFails: Fault = "disk.sync.fails",
     /// A read fails.
     ReadFails: Fault = "disk.read.fails",
-    /// An operation stalls.
+    /// A file operation stalls.
     DiskStalls: Fault = "disk.stalls",
-    /// How long a stalled disk takes.
+    /// How long a disk stall lasts.
     DiskStall: Detail = "disk.stall",
     /// The disk is full.
     DiskFull: Fault = "disk.full",
-    /// Whether a full disk has no room for what is written over, either.
+    /// Whether overwrites also fail on a full disk, as on a copy-on-write file system.
     FullCopies: Detail = "disk.full.copies",
     /// How long a full disk stays full.
     FullFor: Detail = "disk.full.for",
-    /// How much of a failed write arrived.
+    /// How much of a failed or interrupted write was applied.
     PartialWrite: Detail = "disk.write.partial",
-    /// What a crash leaves of a file's unsynced length.
+    /// The length that a file with an unsynced length has after a crash.
     CrashLength: Detail = "disk.crash.length",
-    /// What a crash leaves of an unsynced sector.
+    /// How much of an unsynced sector survives a crash.
     CrashSector: Detail = "disk.crash.sector",
-    /// What a crash leaves of an unsynced name.
+    /// Whether an unsynced directory entry survives a crash.
     CrashName: Detail = "disk.crash.name",
     /// A derived file is damaged while the node is down.
     DerivedDamaged: Fault = "disk.derived.damaged",
-    /// A record becomes one of a version to come.
+    /// A record is rewritten to look like one from a future version.
     NewerRecord: Fault = "disk.newer.record",
-    /// Bits of records turn.
+    /// A bit in the records is flipped.
     Rot: Fault = "disk.rot",
-    /// A checkpoint file goes while the node is down.
+    /// A checkpoint file is deleted while the node is down.
     CheckpointLost: Fault = "disk.checkpoint.lost",
     /// Which file is damaged, and how.
     Damage: Detail = "disk.damage",
@@ -129,82 +129,84 @@ labels! {
     ClockJump: Detail = "clock.jump",
     /// A node is paused.
     NodePaused: Fault = "node.paused",
-    /// For how long a node is paused.
+    /// How long a node is paused.
     NodePause: Detail = "node.pause",
-    /// A node dies in this input.
+    /// A node crashes while it handles this input.
     Crash: Fault = "crash",
-    /// After which output of that input.
+    /// The output of that input after which the node crashes.
     CrashOutput: Detail = "crash.output",
-    /// The next life is a short one.
+    /// The node crashes again soon after it restarts.
     CrashAgain: Fault = "crash.again",
-    /// How many inputs it lives.
+    /// The number of inputs before that crash.
     CrashInputs: Detail = "crash.inputs",
-    /// The node is stopped in order.
+    /// The node is shut down cleanly.
     Stop: Fault = "node.stop",
-    /// The node comes back with a higher level of a feature.
+    /// The node restarts with a higher feature level.
     Upgrade: Fault = "node.upgrade",
-    /// Whether a second node recovers beside the one that lives.
+    /// Whether a shadow node recovers next to the running node.
     Shadow: Detail = "shadow",
-    /// How many brokers there are, and how old they are.
+    /// The number of brokers, and which of them run an older version.
     Brokers: Config = "cluster.brokers",
-    /// Whether a fault between brokers exists in this seed, and how often it strikes.
+    /// Whether an inter-broker fault is enabled in this seed, and its rate.
     ClusterFault: Config = "cluster.fault",
-    /// A partition gets another leader.
+    /// A partition's leader changes.
     LeaderMoves: Fault = "cluster.leader.moves",
-    /// Which partition, and which leader.
+    /// The partition that moves, and its new leader.
     Move: Detail = "cluster.move",
-    /// When a member hears who leads what.
+    /// When a broker receives a leader update.
     News: Schedule = "cluster.news",
-    /// A member hears late who leads what.
+    /// A leader update reaches a broker late.
     NewsLate: Fault = "cluster.news.late",
-    /// A message between members is lost.
+    /// An inter-broker message is lost.
     PeerLost: Fault = "cluster.peer.lost",
-    /// A message between members is late.
+    /// An inter-broker message is delayed.
     PeerDelayed: Fault = "cluster.peer.delayed",
-    /// The network between two members is cut.
+    /// The network between two brokers is partitioned.
     PeersCut: Fault = "cluster.peers.cut",
-    /// How late a message between members is, how long and which way the network is cut.
+    /// The delay of an inter-broker message, or the duration and direction of a network partition.
     PeerFate: Detail = "cluster.peer.fate",
-    /// A commit takes long to reach the store.
+    /// A commit is delayed on its way to the store.
     ConfirmDelayed: Fault = "cluster.confirm.delayed",
-    /// The answer of another member takes a while.
+    /// A response from another broker is slow.
     PeerSlow: Fault = "cluster.peer.slow",
-    /// How long.
+    /// The length of that delay.
     ConfirmFate: Detail = "cluster.confirm.fate",
-    /// Which files of a failed sync of many were synced.
+    /// Which files were synced before a sync of several files failed.
     PartialSync: Detail = "disk.sync.partial",
-    /// How large the world is, and how much harder faults strike in a smaller one.
+    /// The size of the world, and the factor by which fault rates increase in a smaller one.
     WorldSize: Config = "config.world.size",
-    /// Whom a client asks who leads.
+    /// The broker that a client uses for leader discovery.
     Asked: Workload = "cluster.asked",
-    /// From which size on batches go to their segments before the journal names the place.
+    /// The size from which batches are written directly to their segment and only referenced in the
+    /// journal.
     Placing: Config = "config.placing",
-    /// Whether acknowledged means durable, or in the page cache.
+    /// Whether acknowledged data is synced or only in the page cache.
     Durability: Config = "config.durability",
-    /// Whether a broker's death is that of its process, or of the machine.
+    /// Whether a broker crash is a process kill or a power loss.
     Death: Detail = "crash.death",
-    /// Whether somebody has put a folder of their own into the data directory.
+    /// Whether the data directory contains a directory that does not belong to the broker.
     Bystander: Config = "config.bystander",
-    /// Which settings are others in every second life of a broker.
+    /// The configuration overrides that apply to every second run of a broker.
     Later: Config = "config.later",
-    /// Whether several brokers keep their logs in a bucket, how many, and how patient they are.
+    /// Whether the brokers keep their logs in a bucket, how many brokers there are, and their
+    /// timeouts.
     Bucket: Config = "config.bucket",
-    /// An operation on the bucket fails, or looks like it.
+    /// A bucket operation fails, or appears to.
     BucketFails: Fault = "bucket.fails",
-    /// A member does not reach the bucket any more.
+    /// A broker cannot reach the bucket.
     BucketCut: Fault = "bucket.cut",
-    /// What became of such an operation, and for how long the way is cut.
+    /// The outcome of such an operation, or the duration of the outage.
     BucketFate: Detail = "bucket.fate",
-    /// Whether power is lost soon behind a checkpoint.
+    /// Whether power is lost soon after a checkpoint.
     PowerSoon: Detail = "crash.power.soon",
-    /// Whether a node dies soon behind a moment at which another death had left something half done.
+    /// Whether a node crashes soon after a point at which an earlier crash left work incomplete.
     DeathSoon: Detail = "crash.soon",
-    /// Whether there is an exam when all is over, which, and its details.
+    /// Whether conformance checks run at the end, which ones, and their parameters.
     Exam: Workload = "exam",
 }
 
 impl Label {
-    /// The label of a name in recorded choices.
+    /// Returns the label with this name in choice logs.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|label| label.name() == name)

@@ -1,7 +1,7 @@
-//! Which faults a seed's world has, and how often they strike.
+//! The faults that are enabled in a seed's world, and their rates.
 //!
-//! Swarm: every seed turns a random subset of the faults on, with random weights. A fault that
-//! is on everywhere hides what only shows without it.
+//! This is swarm testing: every seed enables a random subset of the faults, with random rates. A
+//! fault that is always enabled would hide bugs that appear only without it.
 
 use super::{Choices, Label};
 
@@ -16,13 +16,13 @@ macro_rules! faults {
             /// All faults, in the order of their discriminants.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The name in reports.
+            /// Returns the name used in reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
-            /// The highest rate a seed may draw, in 10,000.
+            /// Returns the highest rate that a seed may draw, per 10,000.
             const fn most(self) -> u32 {
                 match self { $(Self::$name => $most,)* }
             }
@@ -31,36 +31,36 @@ macro_rules! faults {
 }
 
 faults! {
-    /// A request is lost and its connection cut.
+    /// A request is lost and its connection is closed.
     RequestLost = "request lost", most 400;
-    /// A request arrives, its connection is cut before the answer.
+    /// A request arrives, but its connection is closed before the response.
     ResponseLost = "response lost", most 500;
-    /// A request takes longer than its sender waits.
+    /// A request is delayed beyond its sender's timeout.
     RequestDelayed = "request delayed", most 300;
-    /// A request that the protocol protects from it arrives twice, the second time over another
-    /// connection.
+    /// A request that the protocol protects against duplication arrives twice, the second time on
+    /// another connection.
     RequestRepeated = "request repeated", most 200;
-    /// An answer takes longer than its receiver waits.
+    /// A response is delayed beyond its receiver's timeout.
     ResponseDelayed = "response delayed", most 200;
-    /// A node dies between two outputs; the rate is of inputs.
+    /// A node crashes between two outputs. The rate is per input.
     Crash = "crash", most 120;
-    /// A node dies again while it recovers.
+    /// A node crashes again during recovery.
     CrashAgain = "crash in recovery", most 5_000;
-    /// A node is stopped in order and started again; the rate is of inputs.
+    /// A node is shut down cleanly and restarted. The rate is per input.
     Stopped = "node stopped", most 8;
-    /// A node comes back with the highest level of transaction.version; the rate is of restarts.
+    /// A node restarts with the highest level of transaction.version. The rate is per restart.
     Upgraded = "upgraded", most 8_000;
-    /// A node stops for a while and goes on.
+    /// A node is paused and later resumes.
     NodePaused = "node paused", most 20;
-    /// A client dies in the middle of what it does.
+    /// A client crashes in the middle of an operation.
     ClientDies = "client dies", most 300;
-    /// A client stops, maybe past its transaction's timeout, and goes on with what it had.
+    /// A client is paused, possibly beyond its transaction timeout, and resumes with its old state.
     ClientPaused = "client paused", most 300;
     /// The wall clock jumps.
     ClockJump = "clock jump", most 30;
-    /// A write fails, maybe having been done in part.
+    /// A write fails, possibly after being partially applied.
     WriteFails = "write fails", most 60;
-    /// A sync fails: the data is gone, the page looks clean.
+    /// A sync fails. The data is lost, but its pages are marked clean.
     SyncFails = "sync fails", most 25;
     /// A read fails.
     ReadFails = "read fails", most 40;
@@ -68,41 +68,41 @@ faults! {
     DiskFull = "disk full", most 40;
     /// A file operation takes very long.
     DiskStalls = "disk stalls", most 100;
-    /// A snapshot or an index is damaged while the node is down; the rate is of restarts.
+    /// A snapshot or an index is damaged while the node is down. The rate is per restart.
     DerivedDamaged = "derived file damaged", most 5_000;
-    /// A record of the transaction log that is superseded becomes one of a version to come; the
-    /// rate is of restarts.
+    /// A superseded record in the transaction log is rewritten to look like one from a future
+    /// version. The rate is per restart.
     NewerRecord = "newer record", most 1_000;
-    /// A bit of the records turns while the node is down, once: the only copy is destroyed, which
-    /// has to be found; the rate is of restarts.
+    /// A bit in the records is flipped once while the node is down. This destroys the only copy,
+    /// which the broker must detect. The rate is per restart.
     Rot = "bit rot", most 10_000;
-    /// The checkpoint file is gone, or its copy, or both; the rate is of restarts.
+    /// The checkpoint file, its copy or both are deleted. The rate is per restart.
     CheckpointLost = "checkpoint lost", most 4_000;
-    /// No fault: a second node recovers from what is durable, beside the one that lives; the rate
-    /// is of inputs.
+    /// Not a fault: a shadow node recovers from the durable data, next to the running node. The
+    /// rate is per input.
     Shadow = "shadow recovery", most 30;
-    /// A partition gets another leader; the rate is of inputs.
+    /// A partition's leader changes. The rate is per input.
     LeaderMoves = "leader moves", most 60;
-    /// A member hears late who leads what, the old leader too; the rate is of news.
+    /// A leader update reaches a broker late, possibly the old leader. The rate is per update.
     NewsLate = "news late", most 8_000;
-    /// A request or answer between members is lost.
+    /// An inter-broker request or response is lost.
     PeerLost = "peer message lost", most 1_000;
-    /// A request between members takes longer than its sender waits.
+    /// An inter-broker request is delayed beyond its sender's timeout.
     PeerDelayed = "peer message delayed", most 1_000;
-    /// The network between two members is cut for a while, one way or both.
+    /// The network between two brokers is partitioned for a while, in one or both directions.
     PeersCut = "peers cut", most 400;
-    /// A commit takes long to reach the store.
+    /// A commit is delayed on its way to the store.
     ConfirmDelayed = "confirm delayed", most 200;
-    /// The answer of another member takes a while, less than its receiver waits.
+    /// A response from another broker is slow, but arrives before the timeout.
     PeerSlow = "peer answer slow", most 6_000;
-    /// The bucket does not say what became of an operation, or says it wrongly.
+    /// The bucket reports no result for an operation, or a wrong one.
     BucketFails = "bucket fails", most 600;
-    /// A member does not reach the bucket for a while; the rate is of operations.
+    /// A broker cannot reach the bucket for a while. The rate is per operation.
     BucketCut = "bucket cut", most 30;
 }
 
 impl Fault {
-    /// Whether it needs several brokers.
+    /// Returns whether the fault needs a cluster.
     const fn is_between_brokers(self) -> bool {
         matches!(
             self,
@@ -118,8 +118,8 @@ impl Fault {
         )
     }
 
-    /// How often it may strike at most when it strikes more often than drawn. A node that dies all
-    /// the time does nothing else.
+    /// Returns the upper limit for a rate that is scaled up. The limit for crashes is lower,
+    /// because a node that crashes constantly makes no progress.
     const fn most_intense(self) -> u32 {
         match self {
             Self::Crash => 200,
@@ -127,8 +127,8 @@ impl Fault {
         }
     }
 
-    /// Whether its rate is of inputs, requests, operations of clients or of the disk: of what
-    /// there is less in a smaller world.
+    /// Returns whether the rate is per input, request, client operation or disk operation. A
+    /// smaller world has fewer of these.
     const fn is_by_the_way(self) -> bool {
         !matches!(
             self,
@@ -142,7 +142,8 @@ impl Fault {
         )
     }
 
-    /// One seed in how many has it: what destroys the only copy also ends most of the run.
+    /// Returns N such that one seed in N enables the fault. Faults that destroy the only copy of
+    /// data are rare, because they also end most of the run.
     const fn rarity(self) -> u32 {
         match self {
             Self::Rot => 40,
@@ -153,14 +154,14 @@ impl Fault {
     }
 }
 
-/// The rates of one seed, in 10,000; 0 is off.
+/// The fault rates of one seed, per 10,000. A rate of 0 disables the fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     rates: [u32; Fault::ALL.len()],
 }
 
 impl Profile {
-    /// No faults.
+    /// Returns a profile without faults.
     #[must_use]
     pub const fn dull() -> Self {
         Self { rates: [0; Fault::ALL.len()] }
@@ -178,10 +179,10 @@ impl Profile {
         profile
     }
 
-    /// Draws a subset of the faults between brokers too.
+    /// Also draws a subset of the inter-broker faults.
     pub fn draw_between_brokers(&mut self, choices: &mut impl Choices) {
         for &fault in Fault::ALL.iter().filter(|fault| fault.is_between_brokers()) {
-            // Without moves a cluster is hardly one.
+            // Enable leader changes more often, because a cluster without them tests little.
             let seldom = if fault == Fault::LeaderMoves { 4 } else { 2 };
             if choices.below(Label::ClusterFault, seldom) > 0 {
                 self.set(fault, 1 + choices.below(Label::ClusterFault, fault.most()));
@@ -189,18 +190,19 @@ impl Profile {
         }
     }
 
-    /// How often a fault strikes, in 10,000.
+    /// Returns the rate of a fault, per 10,000.
     #[must_use]
     pub const fn rate(&self, fault: Fault) -> u32 {
         self.rates[fault as usize]
     }
 
-    /// Sets how often a fault strikes, in 10,000.
+    /// Sets the rate of a fault, per 10,000.
     pub const fn set(&mut self, fault: Fault, rate: u32) {
         self.rates[fault as usize] = rate;
     }
 
-    /// Faults strike so many times more often, where there is less that they may strike.
+    /// Multiplies the per-operation rates by `times`, to compensate for a world with fewer
+    /// operations.
     pub fn intensify(&mut self, times: u32) {
         for &fault in Fault::ALL.iter().filter(|fault| fault.is_by_the_way()) {
             let rate = self.rate(fault);
@@ -208,7 +210,7 @@ impl Profile {
         }
     }
 
-    /// The faults that are on.
+    /// Returns the enabled faults with their rates.
     pub fn on(&self) -> impl Iterator<Item = (Fault, u32)> + '_ {
         Fault::ALL.iter().map(|&fault| (fault, self.rate(fault))).filter(|&(_, rate)| rate > 0)
     }

@@ -1,7 +1,8 @@
-//! The choices of a run, by lane, and their text: dull runs as one word.
+//! The choice log of a run, by stream, and its text format.
 //!
-//! A lane is written as `label` or `label@owner`, its choices as words: `x57` are 57 dull ones,
-//! `3/10` is the pick 3 of 10 (with `/10` left out where it is the one of the word before).
+//! A stream is named `label` or `label@owner`, and its choices are written as words. `x57` is a run
+//! of 57 default choices. `3/10` is the pick 3 out of 10, and `/10` is omitted if it is the same as
+//! in the previous word.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,63 +10,65 @@ use std::fmt::Write as _;
 use super::source::Lane;
 use super::{Choice, Label};
 
-/// The choices of a run.
+/// The choices made in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recording {
     lanes: BTreeMap<Lane, Vec<Choice>>,
 }
 
-/// Why a text is no recording: the lane or the word that is none.
+/// An error from parsing a choice log. It contains the invalid stream name or word.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordingError(pub String);
 
 impl core::fmt::Display for RecordingError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "\"{}\" is no recorded choice", self.0)
+        write!(f, "invalid stream name or choice \"{}\" in the recorded choices", self.0)
     }
 }
 
 impl core::error::Error for RecordingError {}
 
-/// More choices of one lane than any run makes; a file that claims more is refused.
+/// The maximum number of choices in one stream. No run makes this many, so a file with more is
+/// rejected.
 const MOST_CHOICES: usize = 10_000_000;
 
 impl Recording {
-    /// Adds a choice at the end of its lane.
+    /// Appends a choice to its stream.
     pub fn push(&mut self, lane: Lane, choice: Choice) {
         self.lanes.entry(lane).or_default().push(choice);
     }
 
-    /// The lanes with their choices.
+    /// Returns the streams with their choices.
     pub fn lanes(&self) -> impl Iterator<Item = (Lane, &Vec<Choice>)> {
         self.lanes.iter().map(|(&lane, choices)| (lane, choices))
     }
 
-    /// The choices of one lane.
+    /// Returns the choices of one stream.
     #[must_use]
     pub fn lane(&self, lane: Lane) -> &[Choice] {
         self.lanes.get(&lane).map_or(&[], Vec::as_slice)
     }
 
-    /// Sets the choices of one lane.
+    /// Sets the choices of one stream.
     pub fn set_lane(&mut self, lane: Lane, choices: Vec<Choice>) {
         self.lanes.insert(lane, choices);
     }
 
-    /// How many choices are not dull.
+    /// Returns the number of non-default choices.
     #[must_use]
     pub fn lively(&self) -> usize {
         self.lanes.values().flatten().filter(|choice| choice.picked > 0).count()
     }
 
-    /// How many faults struck: the choices of labels that are faults which said yes.
+    /// Returns the number of faults that fired: the non-default choices with a fault label.
     #[must_use]
     pub fn faults(&self) -> usize {
         let of_faults = self.lanes.iter().filter(|((label, _), _)| label.is_fault());
         of_faults.flat_map(|(_, choices)| choices).filter(|choice| choice.picked > 0).count()
     }
 
-    /// Without what answers the same when left out: dull choices at the ends of lanes.
+    /// Returns a copy without the trailing default choices of each stream, which replays
+    /// identically.
     #[must_use]
     pub fn trimmed(&self) -> Self {
         let trim = |choices: &Vec<Choice>| {
@@ -76,7 +79,7 @@ impl Recording {
         Self { lanes: lanes.filter(|(_, choices)| !choices.is_empty()).collect() }
     }
 
-    /// The texts of all lanes, without dull ends.
+    /// Returns the text of each stream, without trailing default choices.
     #[must_use]
     pub fn to_texts(&self) -> BTreeMap<String, String> {
         let name = |(label, owner): Lane| match owner {
@@ -87,11 +90,11 @@ impl Recording {
         trimmed.lanes.iter().map(|(&lane, choices)| (name(lane), text(choices))).collect()
     }
 
-    /// Reads the texts of lanes.
+    /// Parses the text of each stream.
     ///
     /// # Errors
     ///
-    /// When a name is no lane's, or a word is none.
+    /// Returns an error if a stream name or a word is invalid.
     pub fn from_texts(texts: &BTreeMap<String, String>) -> Result<Self, RecordingError> {
         let mut recording = Self::default();
         for (name, text) in texts {
@@ -165,16 +168,16 @@ mod tests {
     }
 
     #[test]
-    fn dull_choices_are_one_word_and_left_out_at_the_end() {
+    fn default_choices_are_run_length_encoded_and_trimmed() {
         let texts = recorded(&[0, 0, 7, 0, 8, 9, 0, 0]).to_texts();
         let expected = [("net.latency@3".to_owned(), "x2 7/951 x1 8 9".to_owned())];
         assert_eq!(texts, BTreeMap::from(expected));
     }
 
     #[test]
-    fn a_text_gives_the_picks_it_was_made_of() {
+    fn text_format_round_trips() {
         let first = recorded(&[0, 0, 7, 0, 8, 950, 0]);
-        let read = Recording::from_texts(&first.to_texts()).expect("it was written so");
+        let read = Recording::from_texts(&first.to_texts()).expect("the text was just serialized");
         let picks = |recording: &Recording| -> Vec<u32> {
             recording.lane((Label::Latency, 3)).iter().map(|choice| choice.picked).collect()
         };
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_choice_is_refused() {
+    fn invalid_stream_names_and_words_are_rejected() {
         let lane = |name: &str, text: &str| BTreeMap::from([(name.to_owned(), text.to_owned())]);
         for (name, text) in [
             ("net.latency@x", "1/2"),

@@ -1,11 +1,13 @@
-//! The engines that answer choices: seeded, recorded, and the dull one.
+//! The engines that produce choices: seeded, recorded and all-default.
 //!
-//! Every question (a label) of every owner (a client, a node; 0 is the world) is a *lane* with a
-//! generator of its own. One more draw in a lane leaves all others of the same seed where they were,
-//! and a recording is cut in one lane without the others slipping.
+//! Each combination of a label and an owner (a client, a node, or 0 for the world) is a *stream*
+//! with its own generator. An extra draw in one stream does not affect the other streams of the
+//! same seed, and choices can be removed from one stream of a choice log without shifting the
+//! others.
 //!
-//! The generators have names, so that a seed means the same world on every machine. Not so their
-//! users in `rand`: another version of that crate may draw other worlds.
+//! The generators are specific, portable algorithms, so a seed gives the same world on every
+//! machine. The sampling code in `rand` has no such guarantee: another version of that crate may
+//! produce different worlds.
 
 use std::collections::BTreeMap;
 
@@ -14,31 +16,31 @@ use rand::{RngExt, SeedableRng};
 
 use super::{Choices, Label, Recording};
 
-/// Owners that have lanes of their own; more share them.
+/// The number of owners that have their own generators. Further owners share them.
 const OWNERS: usize = 16;
 
 /// One decision that was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Choice {
-    /// Between how many possibilities.
+    /// The number of options.
     pub n: u32,
-    /// Which one was picked, below `n`.
+    /// The chosen option, below `n`.
     pub picked: u32,
 }
 
-/// A question and whose it is.
+/// The key of a choice stream: a label and its owner.
 pub type Lane = (Label, u16);
 
 #[derive(Clone, Debug)]
 enum Engine {
-    /// A generator for every lane.
+    /// One generator per stream.
     Seeded(Box<[Xoshiro256PlusPlus]>),
-    /// The picks of every lane, and which is next.
+    /// The recorded picks of each stream, and the index of the next one.
     Recorded(BTreeMap<Lane, (Vec<u32>, usize)>),
     Dull,
 }
 
-/// Where a world's decisions come from, and, when asked for, a record of them.
+/// The source of a world's decisions. It can optionally record them.
 #[derive(Clone, Debug)]
 pub struct Source {
     engine: Engine,
@@ -51,7 +53,7 @@ fn index(label: Label, owner: u16) -> usize {
 }
 
 impl Source {
-    /// Draws from a seed.
+    /// Creates a source that draws from a seed.
     #[must_use]
     pub fn seeded(seed: u64) -> Self {
         let mut seeds = ChaCha8Rng::seed_from_u64(seed);
@@ -60,7 +62,8 @@ impl Source {
         Self::of_engine(Engine::Seeded(lanes))
     }
 
-    /// Repeats recorded choices; past the end of a lane it is dull.
+    /// Creates a source that replays a choice log, and returns the default past the end of a
+    /// stream.
     #[must_use]
     pub fn recorded(recording: &Recording) -> Self {
         let picks = |choices: &Vec<Choice>| choices.iter().map(|choice| choice.picked).collect();
@@ -68,7 +71,7 @@ impl Source {
         Self::of_engine(Engine::Recorded(lanes))
     }
 
-    /// Answers 0 to everything: a world without faults.
+    /// Creates a source that always returns 0, which gives a world without faults.
     #[must_use]
     pub fn dull() -> Self {
         Self::of_engine(Engine::Dull)
@@ -78,30 +81,30 @@ impl Source {
         Self { engine, recording: None, clamped: 0 }
     }
 
-    /// Keeps a record of every choice from here on.
+    /// Starts recording every choice.
     pub fn record(&mut self) {
         self.recording = Some(Recording::default());
     }
 
-    /// The choices recorded so far.
+    /// Returns the choices recorded so far.
     #[must_use]
     pub fn recording(&self) -> Option<&Recording> {
         self.recording.as_ref()
     }
 
-    /// Takes the choices recorded so far; nothing is recorded any more.
+    /// Stops recording and returns the choices recorded so far.
     pub fn take_recording(&mut self) -> Option<Recording> {
         self.recording.take()
     }
 
-    /// How many recorded choices were too high for the question they answered: the world is not
-    /// the one of the recording.
+    /// Returns how many replayed picks were out of range. If there are any, the world differs from
+    /// the recorded one.
     #[must_use]
     pub fn clamped(&self) -> u64 {
         self.clamped
     }
 
-    /// The same source for the questions of one owner.
+    /// Returns a view of this source that draws from one owner's streams.
     pub fn of(&mut self, owner: u16) -> Owned<'_> {
         Owned { source: self, owner }
     }
@@ -120,7 +123,7 @@ impl Source {
         }
     }
 
-    /// Decides what would be drawn, and keeps that as the pick of the world's lane.
+    /// Uses `picked` instead of drawing, and records it in the world's stream.
     pub fn decide(&mut self, label: Label, n: u32, picked: u32) -> u32 {
         self.keep((label, 0), n, picked)
     }
@@ -140,7 +143,8 @@ impl Source {
         self.keep(lane, n, picked)
     }
 
-    /// Kept as a choice between no and yes, so that a recording says where a fault struck.
+    /// Decides whether a fault fires. The result is recorded as a binary choice, so that the choice
+    /// log shows where faults fired.
     fn strikes(&mut self, lane: Lane, rate: u32) -> bool {
         if rate == 0 {
             return false;
@@ -164,7 +168,7 @@ impl Choices for Source {
     }
 }
 
-/// The questions of one owner.
+/// A source restricted to the streams of one owner.
 #[derive(Debug)]
 pub struct Owned<'s> {
     source: &'s mut Source,
@@ -186,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_gives_the_same_choices_twice() {
+    fn same_seed_gives_same_choices() {
         let (mut a, mut b) = (Source::seeded(7), Source::seeded(7));
         for _ in 0..1_000 {
             assert_eq!(a.below(Label::Latency, 1_000), b.below(Label::Latency, 1_000));
@@ -194,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draw_in_one_lane_leaves_the_others_alone() {
+    fn draw_in_one_stream_does_not_affect_others() {
         let (mut a, mut b) = (Source::seeded(7), Source::seeded(7));
         b.below(Label::WriteFails, 10);
         b.of(1).below(Label::Think, 10);
@@ -203,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn picks_of_a_seed_are_spread_over_all_possibilities() {
+    fn seeded_picks_are_uniformly_distributed() {
         let mut source = Source::seeded(3);
         let mut hits = [0_u32; 10];
         for _ in 0..10_000 {
@@ -213,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_replays_and_is_dull_past_its_end() {
+    fn replay_returns_recorded_choices_then_defaults() {
         let mut seeded = Source::seeded(9);
         seeded.record();
         let drawn: Vec<u32> = (0..10).map(|_| seeded.below(Label::Count, 100)).collect();
@@ -225,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_says_of_a_fault_whether_it_struck() {
+    fn choice_log_records_whether_a_fault_fired() {
         let mut seeded = Source::seeded(1);
         seeded.record();
         let struck: Vec<bool> = (0..200).map(|_| seeded.chance(Label::WriteFails, 3_000)).collect();
@@ -236,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recorded_pick_that_is_too_high_is_the_highest_and_counted() {
+    fn out_of_range_pick_is_clamped_and_counted() {
         let mut recording = Recording::default();
         recording.push((Label::Count, 0), Choice { n: 9, picked: 5 });
         let mut replay = Source::recorded(&recording);

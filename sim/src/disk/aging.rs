@@ -1,21 +1,23 @@
-//! Producer epochs near their end, as many owners of a transactional id one after the other would
-//! have left them: no run is long enough to get there.
+//! Moves producer epochs close to exhaustion, as a long succession of producer instances would. No
+//! run is long enough to get there on its own.
 
 use std::collections::BTreeMap;
 
 use super::{SimDisk, doctor};
 use crate::choices::{Choices, Label, Source};
 
-/// By transactional id: the producer id and the epoch of its newest record, where that was moved.
+/// For each transactional id, the producer id and epoch of its latest record, if that record was
+/// changed.
 pub(crate) type AgedEpochs = BTreeMap<String, Option<(i64, i16)>>;
 
-/// Moves the epoch of a record of the transaction log to near its end, when the transaction is
-/// over; whether it is.
+/// Moves the epoch in a transaction log record close to exhaustion if its transaction has ended.
+/// Returns whether the record was changed.
 fn age(record: doctor::Record<'_>, aged: &mut AgedEpochs, choices: &mut Source) -> bool {
-    // Version and length of the id before it.
+    // The id follows the key version and the id's length.
     let id = String::from_utf8_lossy(record.key.get(4..).unwrap_or_default()).into_owned();
     let value = record.value;
-    // Version, producer id, producer epoch, timeout, state: Empty or Complete*.
+    // The value starts with the version, producer id, producer epoch, timeout and state. The state
+    // must be Empty, CompleteCommit or CompleteAbort.
     let ended = matches!(value.get(16), Some(0 | 4 | 5));
     let mut now = None;
     if ended {
@@ -28,7 +30,7 @@ fn age(record: doctor::Record<'_>, aged: &mut AgedEpochs, choices: &mut Source) 
     ended
 }
 
-/// The same for every record of a batch; whether one was moved.
+/// Ages every record in a batch and returns whether any was changed.
 pub(crate) fn age_epochs_of(batch: &mut [u8], aged: &mut AgedEpochs, choices: &mut Source) -> bool {
     let mut moved = false;
     doctor::edit_records(batch, |record| {
@@ -40,9 +42,9 @@ pub(crate) fn age_epochs_of(batch: &mut [u8], aged: &mut AgedEpochs, choices: &m
 }
 
 impl SimDisk {
-    /// While the node is down the epochs of all ended transactions are moved to near their end.
-    /// Only after an orderly stop of a life whose journal took every write: no record of the journal
-    /// may bring the old ones back.
+    /// Moves the epochs of all ended transactions close to exhaustion while the node is down. Call
+    /// this only after a clean shutdown of a run in which every journal write succeeded. Otherwise
+    /// journal replay could restore the old epochs.
     pub(crate) fn age_epochs(&mut self, choices: &mut Source) -> AgedEpochs {
         let mut aged = AgedEpochs::new();
         self.edit("__transaction_state-", |record| age(record, &mut aged, choices));

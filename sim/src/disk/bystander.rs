@@ -1,5 +1,5 @@
-//! A folder in the data directory that is nobody's: somebody put it there, and it looks like the
-//! folder of a log. No broker may change it or take it away.
+//! A directory in the data directory that looks like a log directory but does not belong to the
+//! broker. The broker must not modify or delete it.
 
 use bytes::Bytes;
 use verdict_core::io::FilePath;
@@ -7,22 +7,22 @@ use verdict_core::io::FilePath;
 use super::SimDisk;
 
 const FOLDER: &str = "bystander-0";
-/// The topic whose log would have it.
+/// The topic whose log directory would have the same name.
 pub(crate) const TOPIC: &str = "bystander";
-/// Behind the name that it gets when a topic takes its own.
+/// The suffix that the directory gets when it is renamed to make way for a topic.
 const ASIDE: &str = "-stray";
 const FILES: [(&str, &[u8]); 2] = [
     ("00000000000000000000.log", b"no batches, and not the broker's"),
     ("partition.metadata", b"version: 0\ntopic_id: 1zkCElxJSNyeOL5vltgjQg\n"),
 ];
 
-/// Whether a file is in the folder.
+/// Returns whether a file is in the unknown directory.
 pub(super) fn is_in_it(path: &FilePath) -> bool {
     path.as_str().starts_with(FOLDER)
 }
 
 impl SimDisk {
-    /// A disk that has the folder, durably, and nothing else.
+    /// Creates a disk that contains only the unknown directory, durably.
     pub(crate) fn with_bystander() -> Self {
         let mut disk = Self { has_bystander: true, ..Self::default() };
         disk.cached.folders.insert(FOLDER.into());
@@ -36,7 +36,7 @@ impl SimDisk {
         disk
     }
 
-    /// What happened to the folder that nothing may happen to.
+    /// Returns a description of any forbidden change to the unknown directory.
     pub(crate) fn harm_to_bystander(&self) -> Option<String> {
         if !self.has_bystander {
             return None;
@@ -47,14 +47,18 @@ impl SimDisk {
         let folders = &self.cached.folders;
         let aside = folders.iter().find(is_aside).map(FilePath::as_str);
         let Some(folder) = aside.or_else(|| folders.contains(FOLDER).then_some(FOLDER)) else {
-            return Some(format!("the folder {FOLDER} is gone"));
+            return Some(format!(
+                "the directory {FOLDER}, which does not belong to the broker, was deleted"
+            ));
         };
         let is_there = |&(name, bytes): &(&str, &[u8])| {
             let path = FilePath::from(format!("{folder}/{name}"));
             self.as_read(&path, 0, u64::MAX) == Some(bytes)
         };
         let harmed = FILES.iter().find(|file| !is_there(file));
-        harmed.map(|(name, _)| format!("{folder}/{name} is not what it was"))
+        harmed.map(|(name, _)| {
+            format!("{folder}/{name}, which does not belong to the broker, was modified or deleted")
+        })
     }
 }
 
@@ -71,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn it_may_move_aside_and_nothing_else() {
+    fn unknown_dir_may_be_renamed_but_not_deleted() {
         let target = FilePath::from("bystander-0.00ff-stray");
         let source = FilePath::from(FOLDER);
         assert_eq!(after(NameChange::Rename { source, target }), None);
@@ -81,11 +85,17 @@ mod tests {
     }
 
     #[test]
-    fn its_bytes_count() {
+    fn modified_file_is_detected() {
         let mut disk = SimDisk::with_bystander();
         let path = FilePath::from("bystander-0/partition.metadata");
         disk.write(&path, 9, &[Bytes::from_static(b"x")], usize::MAX);
         let harm = disk.harm_to_bystander();
-        assert_eq!(harm.as_deref(), Some("bystander-0/partition.metadata is not what it was"));
+        assert_eq!(
+            harm.as_deref(),
+            Some(
+                "bystander-0/partition.metadata, which does not belong to the broker, was modified \
+             or deleted"
+            )
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! What may happen to the files of a node that is down: lost, cut, a bit turned, or records of
-//! another version.
+//! Damages the files of a node that is down: deletes or truncates them, flips bits, or inserts
+//! records from other versions.
 
 use verdict_core::io::FilePath;
 
@@ -12,8 +12,8 @@ use crate::history::Part;
 const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"];
 
 impl SimDisk {
-    /// While the node is down a derived file is lost, cut or has a bit turned: a snapshot or an
-    /// index, which the log can make again. Or all snapshots are lost.
+    /// Deletes, truncates or flips a bit in one derived file (a snapshot or an index, which can be
+    /// rebuilt from the log), or deletes all snapshots. The node must be down.
     pub fn damage_derived(&mut self, deleted: bool, choices: &mut Source) -> Option<FilePath> {
         self.write_back();
         if choices.below(Label::Damage, 2) == 1 {
@@ -40,7 +40,7 @@ impl SimDisk {
         Some(path)
     }
 
-    /// While the node is down all snapshots are lost that the logs can make again.
+    /// Deletes all snapshots that can be rebuilt from the logs. The node must be down.
     pub fn lose_snapshots(&mut self, deleted: bool) {
         self.write_back();
         self.durable.files.retain(|path, _| !is_derived_snapshot(path, deleted));
@@ -48,15 +48,15 @@ impl SimDisk {
         self.forget_unnamed();
     }
 
-    /// While the node is down a record of the transaction log that a later one supersedes becomes
-    /// one of a kind that is still to come, and one of a consumer group becomes of a kind that was:
-    /// the group's topics, as Kafka wrote them before 4.1.
+    /// Rewrites a superseded transaction log record to a future record type, and a superseded
+    /// consumer group record to an obsolete one (the group's topics, as Kafka wrote them before
+    /// 4.1). The node must be down.
     pub fn put_records_of_other_versions(&mut self) {
         self.change_kind("__transaction_state-", 0, 99);
         self.change_kind("__consumer_offsets-", 3, 4);
     }
 
-    /// The first superseded record whose key is of this kind becomes one of that kind.
+    /// Changes the key type of the first superseded record of type `from` to `to`.
     fn change_kind(&mut self, folders: &str, from: i16, to: i16) {
         let mut done = false;
         self.edit(folders, |record| {
@@ -70,8 +70,8 @@ impl SimDisk {
         });
     }
 
-    /// While the node is down a bit of the records of a partition turns, or records of the offsets
-    /// log become what nobody can read.
+    /// Flips a bit in a partition's records, or makes the records of the offsets log unreadable.
+    /// The node must be down.
     pub fn rot(&mut self, choices: &mut Source) -> Option<FilePath> {
         self.write_back();
         if choices.below(Label::Damage, 3) == 2 {
@@ -94,9 +94,9 @@ impl SimDisk {
         Some(path)
     }
 
-    /// While the node is down the checkpoint file goes, or its copy, or both, as always where there
-    /// is a hole. Whether there was one, and none is left: they may also go one after the other, with
-    /// no start in between that could make them anew.
+    /// Deletes the checkpoint file, its copy or both (always both if a log has a gap). The node
+    /// must be down. Returns whether the last remaining one was deleted: they may also be deleted
+    /// one at a time, without a start in between that would recreate them.
     pub fn lose_checkpoints(&mut self, choices: &mut Source) -> bool {
         self.write_back();
         let names = CHECKPOINTS.map(FilePath::from);
@@ -110,19 +110,19 @@ impl SimDisk {
         lost && names.iter().all(|path| !self.durable.files.contains_key(path))
     }
 
-    /// While the node is down both checkpoint files go.
+    /// Deletes both checkpoint files. The node must be down.
     pub(crate) fn lose_both_checkpoints(&mut self) {
         self.write_back();
         self.lose(&CHECKPOINTS.map(FilePath::from));
     }
 
-    /// While the node is down a segment of a partition goes, the nth by age.
+    /// Deletes the nth oldest segment of a partition. The node must be down.
     pub(crate) fn lose_segment(&mut self, part: Part, nth: usize) {
         self.write_back();
         self.lose(self.segments_of(part).get(nth..=nth).unwrap_or_default());
     }
 
-    /// While the node is down a bit of the oldest segment of a partition turns.
+    /// Flips a bit in the oldest segment of a partition. The node must be down.
     pub(crate) fn rot_segment(&mut self, part: Part, choices: &mut Source) {
         self.write_back();
         let inode = self.segments_of(part).first().and_then(|path| self.durable.files.get(path));
@@ -131,14 +131,14 @@ impl SimDisk {
         }
     }
 
-    /// The segments of a partition of the clients' topic, the oldest first.
+    /// Returns the segments of a partition of the workload topic, oldest first.
     fn segments_of(&self, part: Part) -> Vec<FilePath> {
         let folder = format!("{TOPIC}-{part}");
         let is_one = |path: &&FilePath| path.is_in(&folder) && path.as_str().ends_with(".log");
         self.durable.files.keys().filter(is_one).cloned().collect()
     }
 
-    /// Takes durable files away; whether any was there.
+    /// Deletes durable files and returns whether any of them existed.
     fn lose(&mut self, paths: &[FilePath]) -> bool {
         let mut lost = false;
         for path in paths {
@@ -149,7 +149,8 @@ impl SimDisk {
         lost
     }
 
-    /// While the node is down the records of some logs are changed; `edit` says whether it did.
+    /// Edits the records of the logs whose directory names start with the given prefix. `edit`
+    /// returns whether it changed the record. The node must be down.
     pub(super) fn edit(&mut self, folders: &str, mut edit: impl FnMut(doctor::Record<'_>) -> bool) {
         self.write_back();
         for (path, inode) in &self.durable.files {
@@ -163,8 +164,8 @@ impl SimDisk {
     }
 }
 
-/// Whether a file is a snapshot that its log can make again. Where records were deleted (`deleted`)
-/// the snapshot alone knows the producers that wrote them.
+/// Returns whether a file is a snapshot that can be rebuilt from its log. If records were deleted
+/// (`deleted`), only the snapshot has the state of the producers that wrote them.
 fn is_derived_snapshot(path: &FilePath, deleted: bool) -> bool {
     let path = path.as_str();
     path.ends_with(".snapshot") && (!deleted || path.starts_with("__"))

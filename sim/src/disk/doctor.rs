@@ -1,20 +1,20 @@
-//! Changes records in a file as somebody with the disk in hands could: with good checksums.
+//! Edits the records in a file in place and recomputes the checksums.
 //!
-//! For state that no run is long enough to reach (producer epochs near their end), and for records
-//! that a newer version would write.
+//! This creates state that no run is long enough to reach (nearly exhausted producer epochs), and
+//! records that a newer version would write.
 
-/// One record: its key and its value.
+/// The key and value of one record.
 pub(super) struct Record<'a> {
     pub(super) key: &'a mut [u8],
     pub(super) value: &'a mut [u8],
-    /// Whether the key comes again further down in the same file.
+    /// Whether the same key appears later in the file.
     pub(super) superseded: bool,
 }
 
 const HEADER: usize = 61;
 
-/// Hands every record that has a key and a value to `edit`, and gives each changed batch its new
-/// checksum. `edit` says whether it changed the value. Stops where the bytes are no batches.
+/// Calls `edit` on every record that has a key and a value, and recomputes the checksum of each
+/// changed batch. `edit` returns whether it changed the record. Stops at the first invalid batch.
 pub(super) fn edit_records(file: &mut [u8], mut edit: impl FnMut(Record<'_>) -> bool) {
     let mut later: Vec<Vec<u8>> = Vec::new();
     each_batch(file, |batch| {

@@ -1,4 +1,4 @@
-//! One simulated file: what the page cache shows, what the platter holds, and the sectors between.
+//! One simulated file: its contents in the page cache and on disk, and its dirty sectors.
 
 use bytes::Bytes;
 
@@ -11,21 +11,21 @@ pub(super) const SECTOR: usize = 512;
 /// A file's contents.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
-    /// What reads see.
+    /// The contents in the page cache, which reads return.
     cached: Vec<u8>,
-    /// What a crash cannot take.
+    /// The contents on disk, which survive a crash.
     durable: Vec<u8>,
-    /// Sectors that were written since the last sync. The others are on the platter as they are
-    /// in the cache, or else it [may differ](Self::may_differ).
+    /// The sectors written since the last sync. All others are the same on disk and in the cache,
+    /// unless [`Self::may_differ`] is set.
     dirty: Sectors,
-    /// A sync has failed, or one that was overtaken by another length has ended: sectors that look
-    /// clean may differ from the platter.
+    /// Whether clean sectors may differ from the disk. This happens after a failed sync, or when
+    /// the file's length changed during a sync.
     may_differ: bool,
-    /// How often all of it was made durable at once.
+    /// The number of times that the whole file was synced.
     synced: u64,
 }
 
-/// A set of sectors, a bit each.
+/// A set of sectors, stored as a bitmap.
 #[derive(Clone, Debug, Default)]
 struct Sectors(Vec<u64>);
 
@@ -53,7 +53,7 @@ impl Sectors {
         self.0.iter().all(|&word| word == 0)
     }
 
-    /// Ascending.
+    /// Returns the sectors in ascending order.
     fn iter(&self) -> impl Iterator<Item = usize> + '_ {
         self.0.iter().enumerate().flat_map(|(at, &word)| {
             let mut left = word;
@@ -70,15 +70,15 @@ impl Sectors {
     }
 }
 
-/// The sectors that a sync is to write, as they were when it was asked for.
+/// A snapshot of the dirty sectors at the time a sync was submitted.
 #[derive(Clone, Debug)]
 pub(super) struct Unsynced {
-    /// Its new length, when that is not durable.
+    /// The file's length, if it is not durable yet.
     length: Option<usize>,
     sectors: Vec<usize>,
-    /// Their bytes, one after the other; only the last sector of the file may be short.
+    /// The concatenated contents of the sectors. Only the last sector of the file may be short.
     bytes: Vec<u8>,
-    /// [`Contents::synced`] then.
+    /// The value of [`Contents::synced`] at that time.
     synced: u64,
 }
 
@@ -91,7 +91,7 @@ impl Contents {
         &self.durable
     }
 
-    /// A number for all that it holds.
+    /// Returns a hash of the cached and durable contents.
     pub(super) fn state(&self) -> u64 {
         let cached = hash_bytes(&self.cached);
         let durable = if self.durable == self.cached { cached } else { hash_bytes(&self.durable) };
@@ -116,7 +116,7 @@ impl Contents {
         self.touch(gap_from, end);
     }
 
-    /// Writes parts one behind the other, up to so many bytes.
+    /// Writes the buffers consecutively, up to a maximum number of bytes.
     pub(super) fn write_all(&mut self, mut position: usize, data: &[Bytes], mut most: usize) {
         for part in data {
             let taken = part.len().min(most);
@@ -151,7 +151,7 @@ impl Contents {
         self.synced += 1;
     }
 
-    /// Makes the platter what the cache is, also where pages only look clean.
+    /// Copies the cache to the disk, including pages that are wrongly marked clean.
     pub(super) fn write_back(&mut self) {
         if core::mem::take(&mut self.may_differ) {
             self.durable.clone_from(&self.cached);
@@ -161,7 +161,7 @@ impl Contents {
         }
     }
 
-    /// What a sync would write now.
+    /// Returns a snapshot of the data that a sync would write now.
     pub(super) fn unsynced(&self) -> Unsynced {
         let sectors: Vec<usize> = self.dirty.iter().collect();
         let mut bytes = Vec::with_capacity(sectors.len() * SECTOR);
@@ -176,10 +176,10 @@ impl Contents {
         &self.cached[from..(from + SECTOR).min(self.cached.len())]
     }
 
-    /// Makes durable what was unsynced at a moment; what changed since stays to be synced.
+    /// Makes an earlier snapshot durable. Sectors that changed since then stay dirty.
     pub(super) fn sync_as_of(&mut self, then: &Unsynced) {
         if then.synced != self.synced {
-            // A later sync has ended before it, with all that it covers: that is not undone.
+            // A later sync has already completed and covers this one. Do not overwrite its data.
             return;
         }
         if let Some(length) = then.length {
@@ -204,8 +204,8 @@ impl Contents {
         }
     }
 
-    /// A failed sync: nothing became durable, and the pages look clean, so that no later sync
-    /// will write them again.
+    /// Simulates a failed sync. Nothing becomes durable, but the pages are marked clean, so no
+    /// later sync writes them.
     pub(super) fn fail_sync(&mut self) {
         self.dirty.clear();
         self.may_differ = true;
@@ -227,7 +227,7 @@ impl Contents {
         });
     }
 
-    /// Cuts the file or turns a bit of it.
+    /// Truncates the file or flips one of its bits.
     pub(super) fn damage(&mut self, choices: &mut impl Choices) {
         let length = self.durable.len() as u32;
         let at = choices.below(Label::Damage, length) as usize;
@@ -239,7 +239,7 @@ impl Contents {
         }
     }
 
-    /// A crash: of the unsynced length and of every unsynced sector, keeps, drops or tears.
+    /// Simulates a crash, which keeps, drops or tears the unsynced length and each unsynced sector.
     pub(super) fn crash(&mut self, choices: &mut impl Choices) {
         let dirty = core::mem::take(&mut self.dirty);
         if !dirty.is_empty() || self.durable.len() != self.cached.len() {
@@ -265,7 +265,7 @@ impl Contents {
         }
     }
 
-    /// What a crash leaves of an unsynced sector.
+    /// Keeps, drops or tears one unsynced sector.
     fn crash_sector(&mut self, sector: usize, choices: &mut impl Choices) {
         let from = sector * SECTOR;
         let to = (from + SECTOR).min(self.cached.len()).min(self.durable.len());
@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sectors_come_back_in_their_order() {
+    fn sectors_iterate_in_ascending_order() {
         let mut sectors = Sectors::default();
         assert!(sectors.is_empty());
         for (from, to) in [(130, 130), (0, 1), (63, 64), (1, 2)] {

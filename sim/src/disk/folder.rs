@@ -1,4 +1,5 @@
-//! A log's folder in the hands of somebody who is not its broker: copied out, and put back.
+//! Accesses log directories from outside the broker: copies them off the disk and writes files
+//! back.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,7 +11,7 @@ use verdict_core::store::import::{FileChange, LogFolder};
 use super::SimDisk;
 use super::names::NameChange;
 
-/// A partition's folder: its files by their names.
+/// An in-memory copy of a partition's directory: its files by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Folder(pub(crate) BTreeMap<String, Bytes>);
 
@@ -34,10 +35,10 @@ impl LogFolder for Folder {
 
 impl Folder {
     pub(super) fn file(&self, name: &str) -> Result<&Bytes, String> {
-        self.0.get(name).ok_or_else(|| format!("there is no {name}"))
+        self.0.get(name).ok_or_else(|| format!("file {name} not found"))
     }
 
-    /// The bytes of a file; none of one that is not there.
+    /// Returns the contents of a file, or an empty slice if it does not exist.
     pub(crate) fn bytes(&self, name: &str) -> &[u8] {
         self.0.get(name).map_or(&[], |bytes| bytes)
     }
@@ -59,7 +60,7 @@ impl Folder {
         }
     }
 
-    /// Its batches, in order.
+    /// Returns the batches of all segments, in order.
     pub(crate) fn batches(&self) -> Bytes {
         let logs = self.0.iter().filter(|(name, _)| name.ends_with(".log"));
         logs.map(|(_, bytes)| bytes.clone()).collect::<Vec<_>>().concat().into()
@@ -67,7 +68,7 @@ impl Folder {
 }
 
 impl SimDisk {
-    /// A copy of a folder, as reads find it.
+    /// Returns a copy of a directory's current contents.
     pub(crate) fn folder(&self, name: &str) -> Folder {
         let prefix = format!("{name}/");
         let from = (Bound::Included(prefix.as_str()), Bound::Unbounded);
@@ -78,18 +79,18 @@ impl SimDisk {
         Folder(files.collect())
     }
 
-    /// The names of all folders.
+    /// Returns the names of all directories.
     pub(crate) fn folders(&self) -> impl Iterator<Item = &str> {
         self.cached.folders.iter().map(FilePath::as_str)
     }
 
-    /// All of a file, as reads find it; nothing of one that is not there.
+    /// Returns the current contents of a file, or an empty slice if it does not exist.
     pub(crate) fn bytes(&self, path: &str) -> &[u8] {
         let contents = self.cached.files.get(path).and_then(|inode| self.inodes.get(&inode.0));
         contents.map_or(&[], |contents| contents.read(0, usize::MAX))
     }
 
-    /// A file is this from now on, or gone, and all is durable.
+    /// Replaces a file, or deletes it if `bytes` is `None`, and makes the whole disk durable.
     pub(crate) fn replace(&mut self, path: &str, bytes: Option<Bytes>) {
         let path = FilePath::from(path);
         if !self.cached.has_folder(path.parent()) {

@@ -1,13 +1,13 @@
-//! The disk of one simulated node: it outlives the node, and loses what was not synced.
+//! The disk of one simulated node. It outlives the node, and may lose anything that was not synced.
 //!
-//! * A write goes to the page cache. Only a sync makes it durable; a crash keeps, drops or tears
-//!   every unsynced sector by itself, in any subset, because that is what kernels may do.
-//! * A creation, rename or removal is durable only after its folder was synced; before, a crash
-//!   keeps or drops each.
-//! * Where only the process died ([`SimDisk::kill`]) all that was written is there, synced or not.
-//! * After a failed sync the data is gone although the page looks clean.
-//! * Operations of one lane end in order; each takes a drawn time.
-//! * A sync in its own lane covers what was there when it was asked for, and nothing later.
+//! * A write goes to the page cache, and only a sync makes it durable. A crash keeps, drops or
+//!   tears each unsynced sector independently, as a kernel may.
+//! * A create, rename or remove is durable only after its directory is synced. Until then, a crash
+//!   may keep or drop it.
+//! * If only the process is killed ([`SimDisk::kill`]), all written data survives, synced or not.
+//! * After a failed sync the data is lost, although its pages are marked clean.
+//! * Operations in one I/O queue complete in order, each with a random latency.
+//! * A sync in the sync queue covers the data written before it was submitted, and nothing later.
 
 mod aging;
 mod bystander;
@@ -35,55 +35,57 @@ use self::sync::{AsOf, is_sync};
 use crate::choices::{Choices, Fault, Label, Profile, Source};
 use crate::trace::{hash_bytes, mix};
 
-/// A fault that a scenario pins to an operation.
+/// A fault that a scenario injects into a specific operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {
-    /// The operation fails with an input/output error.
+    /// The operation fails with an I/O error.
     Io,
-    /// The operation finds no space.
+    /// The operation fails because the disk is full.
     NoSpace,
 }
 
-/// An operation in its lane.
+/// An operation in an I/O queue.
 #[derive(Clone, Debug)]
 struct Waiting {
     ticket: Ticket,
     op: FileOp,
-    /// What a sync covers.
+    /// The state that a sync covers.
     as_of: AsOf,
 }
 
-/// A disk.
+/// A simulated disk with a page cache.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
     inodes: BTreeMap<u32, Contents>,
     next_inode: u32,
     cached: Names,
     durable: Names,
-    /// Not durable yet, each with its number.
+    /// Directory changes that are not durable yet, each with its sequence number.
     changes: Vec<(u64, NameChange)>,
     next_change: u64,
     lanes: [VecDeque<Waiting>; 3],
     busy_until: [u64; 3],
     full_until_us: u64,
     pinned: Option<(Ticket, DiskFault)>,
-    /// Says that a write was synced, and it was not: no broker can be right on it.
+    /// Whether the disk acknowledges synced writes without syncing them. No broker can be correct
+    /// on such a disk.
     lies: bool,
-    /// A sync failed since power was lost last.
+    /// Whether a sync has failed since the last power loss.
     sync_failed: bool,
-    /// There is a folder that is not the node's.
+    /// Whether the disk has a directory that does not belong to the node.
     has_bystander: bool,
-    /// The last crash took bytes of a segment of the clients' topic, and left a later one.
+    /// Whether the last crash lost bytes of a segment of the workload topic but kept a later
+    /// segment.
     has_hole: bool,
 }
 
-/// What an operation is called in scenarios and traces.
+/// Returns the name of an operation in scenarios and traces.
 #[must_use]
 pub fn op_name(op: &FileOp) -> &'static str {
     op.name()
 }
 
-/// The path an operation is about; "" when it is about many.
+/// Returns the path of an operation, or "" if it has several.
 #[must_use]
 pub fn op_path(op: &FileOp) -> &str {
     op.path()
@@ -98,7 +100,7 @@ const fn lane_index(lane: Lane) -> usize {
 }
 
 impl SimDisk {
-    /// Takes an operation into its lane; the time at which it ends.
+    /// Queues an operation and returns its I/O queue and completion time.
     pub fn submit(
         &mut self,
         now_us: u64,
@@ -125,7 +127,7 @@ impl SimDisk {
         (lane, end)
     }
 
-    /// Performs the first operation of a lane.
+    /// Performs the first operation in an I/O queue.
     pub fn complete(
         &mut self,
         now_us: u64,
@@ -139,7 +141,7 @@ impl SimDisk {
         Some((ticket, op, result))
     }
 
-    /// A number for all that it holds and has to do.
+    /// Returns a hash of the disk's contents and queued operations.
     pub(crate) fn state(&self) -> u64 {
         let rest = (&self.cached, &self.durable, &self.changes, &self.lanes, self.sync_failed);
         let files =
@@ -147,12 +149,13 @@ impl SimDisk {
         files.fold(hash_bytes(format!("{rest:?}").as_bytes()), mix)
     }
 
-    /// What it was given took no time: nothing behind it waits for the clock.
+    /// Marks all queues as idle, so that later operations do not wait for the latency of earlier
+    /// ones.
     pub(crate) const fn take_no_time(&mut self) {
         self.busy_until = [0; 3];
     }
 
-    /// Says from now on that writes were synced which were not.
+    /// Makes the disk acknowledge synced writes without syncing them, from now on.
     pub fn lie(&mut self) {
         self.lies = true;
     }
@@ -162,13 +165,13 @@ impl SimDisk {
         self.pinned = Some((ticket, fault));
     }
 
-    /// The disk is full until a point of time.
+    /// Makes the disk full until the given time.
     pub fn fill_until(&mut self, until_us: u64) {
         self.full_until_us = until_us;
     }
 
-    /// The node lost power: what it had not begun is forgotten, what was not durable is at the mercy
-    /// of the choices. Of each lane the first operation may have been under way.
+    /// Simulates a power loss. Queued operations are dropped, and `choices` decides what happens to
+    /// unsynced data. The first operation in each queue may have been in progress.
     pub fn crash(&mut self, choices: &mut Source) {
         for op in self.interrupt() {
             if let FileOp::Write { path, position, data, .. } = op {
@@ -178,7 +181,8 @@ impl SimDisk {
                     self.write(&path, position, &data, usize::MAX);
                 }
             } else if choices.below(Label::PartialWrite, 2) == 1 {
-                // Its effect is in the cache, and as lost as everything else there.
+                // The effect is only in the cache, so it may be lost like any other unsynced
+                // change.
                 let _ = self.perform(0, &op, AsOf::default(), None, &Profile::dull(), choices);
             }
         }
@@ -205,9 +209,9 @@ impl SimDisk {
         self.sync_failed = false;
     }
 
-    /// The node's process died, and the machine goes on: everything that was written is there, and
-    /// no more durable than before. Of each lane the first operation was under way, and may have been
-    /// done in part.
+    /// Simulates a process kill without a power loss. All written data remains, but is no more
+    /// durable than before. The first operation in each queue was in progress and may be partially
+    /// applied.
     pub fn kill(&mut self, choices: &mut Source) {
         for op in self.interrupt() {
             if let FileOp::Write { path, position, data, .. } = op {
@@ -223,7 +227,7 @@ impl SimDisk {
         self.has_hole = false;
     }
 
-    /// Forgets all operations; gives back those that were under way, of each lane the first, but for
+    /// Drops all queued operations and returns those in progress: the first in each queue, except
     /// syncs.
     fn interrupt(&mut self) -> Vec<FileOp> {
         self.pinned = None;
@@ -233,7 +237,7 @@ impl SimDisk {
         first.filter(|op| !is_sync(op)).collect()
     }
 
-    /// The system writes back what was written, as it does after a while by itself.
+    /// Simulates the kernel's periodic writeback, which makes all written data durable.
     pub fn write_back(&mut self) {
         if !self.changes.is_empty() {
             self.changes.clear();
@@ -243,19 +247,19 @@ impl SimDisk {
         self.inodes.values_mut().for_each(Contents::write_back);
     }
 
-    /// Whether a sync failed: what it was to make durable is in the cache, and no later sync writes
+    /// Returns whether a sync has failed. Its data is still in the cache, but no later sync writes
     /// it.
     pub const fn has_failed_sync(&self) -> bool {
         self.sync_failed
     }
 
-    /// Whether the last crash left a hole in a log of the clients' topic: only the checkpoint, or
-    /// the journal, tells it from the holes of cleaning.
+    /// Returns whether the last crash left a gap in a log of the workload topic. Only the
+    /// checkpoint or the journal can distinguish it from a gap left by compaction.
     pub const fn has_hole(&self) -> bool {
         self.has_hole
     }
 
-    /// Segments of the clients' topic that have bytes, and how many.
+    /// Returns the non-empty segments of the workload topic, with their sizes.
     fn segments(&self) -> BTreeMap<FilePath, usize> {
         let length = |inode: &Inode| self.inodes.get(&inode.0).map_or(0, Contents::len);
         let is_one =
@@ -267,14 +271,14 @@ impl SimDisk {
             .collect()
     }
 
-    /// The durable bytes of every durable file, for oracles that read the image.
+    /// Returns the durable contents of every durable file, for oracles that inspect the disk image.
     pub fn durable_files(&self) -> impl Iterator<Item = (&FilePath, &[u8])> {
         self.durable.files.iter().filter_map(|(path, inode)| {
             Some((path, self.inodes.get(&inode.0).map(Contents::durable)?))
         })
     }
 
-    /// Bytes of a file as a read finds them now; `None` when there is no such file.
+    /// Returns the bytes that a read would return now, or `None` if the file does not exist.
     pub fn as_read(&self, path: &FilePath, position: u64, length: u64) -> Option<&[u8]> {
         let contents = self.inodes.get(&self.cached.files.get(path)?.0)?;
         let number = |number| usize::try_from(number).unwrap_or(usize::MAX);
@@ -282,7 +286,7 @@ impl SimDisk {
     }
 
     fn forget_unnamed(&mut self) {
-        // A creation that is not durable may still come true without the removal that followed.
+        // An unsynced create may survive a crash without the remove that followed it.
         let created = self.changes.iter().filter_map(|(_, change)| match change {
             NameChange::Create { inode, .. } => Some(inode),
             _ => None,
@@ -356,7 +360,7 @@ impl SimDisk {
                 self.full_until_us = self.full_until_us.max(now_us + lasts);
             }
             let full_until_us = self.full_until_us;
-            // Copy-on-write file systems need room for what is written over, too.
+            // A copy-on-write file system also needs free space for overwrites.
             let copies = choices.chance(Label::FullCopies, profile.rate(Fault::DiskFull) * 50);
             let end = *position as usize + data.iter().map(Bytes::len).sum::<usize>();
             let mut fits = || self.contents(path).is_ok_and(|contents| end <= contents.len());
@@ -422,7 +426,8 @@ impl SimDisk {
             FileOp::Rename { source, target } => {
                 let (source, target) = (source.clone(), target.clone());
                 if self.cached.folders.contains(&source) {
-                    // What is pending within it would have to follow: all names become durable first.
+                    // Pending changes inside the directory would have to be renamed too, so make
+                    // all entries durable first.
                     self.changes.clear();
                     self.durable = self.cached.clone();
                     self.forget_unnamed();
@@ -450,7 +455,8 @@ impl SimDisk {
         Ok(FileOutcome::Done)
     }
 
-    /// What a failed operation leaves behind: some of a write, and the loss of a sync.
+    /// Applies the side effects of a failed operation: a partial write, or the data loss of a
+    /// failed sync.
     fn fail(&mut self, op: &FileOp, as_of: &AsOf, choices: &mut Source) {
         match op {
             FileOp::Write { path, position, data, .. } => {
@@ -484,7 +490,7 @@ impl SimDisk {
     }
 }
 
-/// Whether a segment has fewer bytes than before, and a later one of its log has some.
+/// Returns whether a segment lost bytes while a later segment of the same log is not empty.
 fn has_hole(before: &BTreeMap<FilePath, usize>, after: &BTreeMap<FilePath, usize>) -> bool {
     before.iter().filter(|&(path, length)| after.get(path).is_none_or(|left| left < length)).any(
         |(path, _)| {

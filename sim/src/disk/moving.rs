@@ -1,5 +1,5 @@
-//! The logs of a stopped node go to another disk by way of Apache Kafka's: exported, as
-//! `verdict export` has them, and imported or fetched from there.
+//! Migrates the logs of a stopped node to another disk through Apache Kafka's format: exports them
+//! as `verdict export` does, then imports or fetches them.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +16,19 @@ use verdict_core::types::TRANSACTION_STATE_TOPIC;
 
 use super::{Folder, SimDisk};
 
-/// How the logs come.
+/// The way in which the logs are transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// Imported from an Apache Kafka that was stopped in order.
+    /// Imported from an Apache Kafka broker that was shut down cleanly.
     Clean,
-    /// Imported from one that died: its indexes are not believed, and its last batch is torn.
+    /// Imported from a broker that crashed: its indexes are not trusted, and its last batch is
+    /// torn.
     Torn,
-    /// Fetched from one that runs.
+    /// Fetched from a running broker.
     Fetched,
 }
 
-/// Takes what a log says of transactional ids.
+/// Replays the records of a transaction log into the summary.
 fn tell(told: &mut TxnSummary, folder: &Folder) {
     let checked = batch::batches(folder.batches()).flatten();
     for record in checked.flat_map(|batch| batch::records(&batch)).flatten() {
@@ -38,14 +39,14 @@ fn tell(told: &mut TxnSummary, folder: &Folder) {
 }
 
 impl SimDisk {
-    /// The logs of a stopped node, as `verdict export` finds them.
+    /// Returns the logs of a stopped node, as `verdict export` finds them.
     pub(crate) fn logs(&self) -> Result<Vec<ExportedLog>, String> {
         let file = |name: &str| Bytes::copy_from_slice(self.bytes(name));
         logs(&CHECKPOINT_FILES.map(file), JOURNAL_FILES.map(file).into())
-            .map_err(|error| format!("the logs cannot be exported: {error}"))
+            .map_err(|error| format!("failed to export the logs: {error}"))
     }
 
-    /// Another disk with the same logs, and what is told of transactional ids on the way.
+    /// Returns a new disk with the same logs, and the summary of transactional ids from the import.
     pub(crate) fn moved(&self, way: Way) -> Result<(Self, TxnSummary), String> {
         let mut moved = Self::default();
         let (mut all, mut told) = (Vec::new(), TxnSummary::default());
@@ -56,7 +57,7 @@ impl SimDisk {
                 tell(&mut told, &folder);
             }
             let imported = take(&log, &mut folder, way)
-                .map_err(|error| format!("{name} cannot be imported: {error}"))?;
+                .map_err(|error| format!("failed to import {name}: {error}"))?;
             moved.put(&name, &folder, &imported)?;
             all.push(imported);
         }
@@ -68,7 +69,7 @@ impl SimDisk {
         Ok((moved, told))
     }
 
-    /// The files of a log under the names that Apache Kafka gives them.
+    /// Returns the files of a log under the names that Apache Kafka uses.
     fn exported(&self, folder: &str, log: &ExportedLog) -> Result<Folder, String> {
         let read = |name: &str, size: u64| {
             let found = self.as_read(&FilePath::from(format!("{folder}/{name}")), 0, size);
@@ -79,7 +80,10 @@ impl SimDisk {
             let bytes = read(&file.source, file.size).or_else(|| read(&file.target, file.size));
             let bytes = bytes.unwrap_or_default();
             if bytes.len() as u64 != file.size {
-                return Err(format!("{folder}/{} is short of {} bytes", file.target, file.size));
+                return Err(format!(
+                    "{folder}/{} is shorter than the expected {} bytes",
+                    file.target, file.size
+                ));
             }
             files.insert(file.target.clone(), bytes);
         }
@@ -89,7 +93,7 @@ impl SimDisk {
         Ok(Folder(files))
     }
 
-    /// Puts the files of an imported log into a folder of this name.
+    /// Writes the files of an imported log to the directory `name`.
     pub(crate) fn put(
         &mut self,
         name: &str,
@@ -126,7 +130,7 @@ fn take(log: &ExportedLog, folder: &mut Folder, way: Way) -> Result<ImportedLog,
     match way {
         Way::Clean => {}
         Way::Torn => {
-            // As if it had died with all behind the middle of the log still to be made durable.
+            // Simulate a crash in which the second half of the log had not been flushed yet.
             kafka.recovery_point = Some(log_start.midpoint(log.log_end));
             if let Some((name, whole)) = folder.0.iter().rfind(|(name, _)| name.ends_with(".log")) {
                 let torn = whole.slice(..whole.len().min(40));
@@ -138,13 +142,14 @@ fn take(log: &ExportedLog, folder: &mut Folder, way: Way) -> Result<ImportedLog,
             let batches = folder.batches();
             *folder = Folder::default();
             let mut copied = CopiedLog::new(&kafka, log_start);
-            // What one answer brings may end within a batch, and begins with a whole one.
+            // A Fetch response starts with a complete batch but may end inside one.
             let mut position = 0;
             while position < batches.len() {
                 let mut end = position;
                 while end < batches.len() && end - position < 2_000 {
-                    let length =
-                        batches.get(end + 8..end + 12).ok_or("a batch without a length")?;
+                    let length = batches
+                        .get(end + 8..end + 12)
+                        .ok_or("batch is truncated before its length field")?;
                     let length = length.iter().fold(0, |all, byte| all << 8 | usize::from(*byte));
                     end += 12 + length;
                 }
@@ -154,7 +159,7 @@ fn take(log: &ExportedLog, folder: &mut Folder, way: Way) -> Result<ImportedLog,
             }
             let (changes, mut imported) = copied.finish(log_start);
             changes.into_iter().for_each(|change| folder.change(change));
-            // Beside the segments the folder has what was written with them.
+            // Besides the segments, the directory contains the indexes that were written with them.
             let is_index = |name: &&String| name.ends_with("index");
             imported.copied = folder.0.keys().filter(is_index).cloned().collect();
             return Ok(imported);

@@ -1,4 +1,5 @@
-//! The names on a simulated disk: durable only after their folder was synced.
+//! The directory entries of a simulated disk. An entry is durable only after its directory is
+//! synced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,18 +7,18 @@ use verdict_core::io::FilePath;
 
 use crate::choices::{Choices, Label};
 
-/// Which contents a name stands for.
+/// The identifier of a file's contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Inode(pub(super) u32);
 
-/// The names as of some moment.
+/// All files and directories at one point in time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     pub(super) files: BTreeMap<FilePath, Inode>,
     pub(super) folders: BTreeSet<FilePath>,
 }
 
-/// A change of names that no sync of its folder has made durable.
+/// A change to a directory entry that is not durable yet.
 #[derive(Clone, Debug)]
 pub(super) enum NameChange {
     Create { path: FilePath, inode: Inode },
@@ -28,22 +29,22 @@ pub(super) enum NameChange {
 }
 
 impl NameChange {
-    /// Whether contents may be left without a name by it.
+    /// Returns whether the change may unlink an inode.
     pub(super) const fn unnames(&self) -> bool {
         matches!(self, Self::Rename { .. } | Self::Remove { .. } | Self::RemoveFolder { .. })
     }
 
-    /// Whether the change is an entry of this folder.
+    /// Returns whether the change affects an entry in this directory.
     pub(super) fn is_in(&self, folder: &FilePath) -> bool {
         self.paths().into_iter().flatten().any(|path| path.is_in(folder.as_str()))
     }
 
-    /// Whether the change takes this folder away.
+    /// Returns whether the change removes this directory.
     pub(super) fn removes(&self, folder: &FilePath) -> bool {
         matches!(self, Self::RemoveFolder { folder: gone } if gone == folder)
     }
 
-    /// Whether the change makes this folder or takes it away.
+    /// Returns whether the change creates or removes this directory.
     pub(super) fn is_of(&self, folder: &FilePath) -> bool {
         self.removes(folder)
             || matches!(self, Self::CreateFolder { folder: made } if made == folder)
@@ -96,8 +97,8 @@ impl Names {
         folder.is_empty() || self.folders.contains(folder)
     }
 
-    /// What a crash makes of the changes that were not durable: each is kept or dropped, and one
-    /// that builds on a dropped one is dropped with it.
+    /// Applies a crash to the unsynced changes. Each is kept or dropped, and a change that depends
+    /// on a dropped one is also dropped.
     pub(super) fn crash(&mut self, changes: &[NameChange], choices: &mut impl Choices) {
         let mut dropped: BTreeSet<&FilePath> = BTreeSet::new();
         for change in changes {

@@ -1,4 +1,5 @@
-//! What a sync covers: the state of its files and folders when it was asked for.
+//! Sync operations. A sync covers the state of its files and directories at the time it was
+//! submitted.
 
 use verdict_core::io::{FileError, FileOp, FilePath};
 
@@ -7,21 +8,21 @@ use super::file::Unsynced;
 use super::names::{Inode, NameChange};
 use crate::choices::{Choices, Label, Source};
 
-/// Whether an operation does nothing but make durable.
+/// Returns whether an operation is a pure sync.
 pub(super) const fn is_sync(op: &FileOp) -> bool {
     matches!(op, FileOp::Sync { .. } | FileOp::SyncFolder { .. } | FileOp::SyncAll { .. })
 }
 
-/// A moment of the disk, as far as a sync is about it.
+/// The state that a sync covers, captured when it is submitted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AsOf {
-    /// Changes of names from this one on are later.
+    /// The sequence number of the first directory change that is not covered.
     pub(super) names: u64,
     files: Vec<(Inode, Unsynced)>,
 }
 
 impl SimDisk {
-    /// What an operation would cover that is asked for now.
+    /// Captures the state that an operation would cover if it were submitted now.
     pub(super) fn as_of(&self, op: &FileOp) -> AsOf {
         let paths = match op {
             FileOp::Sync { path } => std::slice::from_ref(path),
@@ -35,7 +36,7 @@ impl SimDisk {
         AsOf { names: self.next_change, files: files.collect() }
     }
 
-    /// Does what a sync is to do.
+    /// Performs a sync.
     pub(super) fn sync(&mut self, op: &FileOp, as_of: AsOf) -> Result<(), FileError> {
         let folders: &[FilePath] = match op {
             FileOp::Sync { path } => {
@@ -61,8 +62,8 @@ impl SimDisk {
         }
     }
 
-    /// Some of the files were synced, and of the others nobody knows: their data is gone although
-    /// the pages look clean.
+    /// Simulates a failed sync. Some files may have been synced. The others lose their data,
+    /// although their pages are marked clean.
     pub(super) fn fail_sync(&mut self, as_of: &AsOf, choices: &mut Source) {
         self.sync_failed = true;
         let alone = as_of.files.len() == 1;
@@ -76,11 +77,11 @@ impl SimDisk {
         }
     }
 
-    /// Makes the changes in a folder durable that came before `until`.
+    /// Makes the changes in a directory durable, up to but excluding sequence number `until`.
     fn sync_folder(&mut self, folder: &FilePath, until: u64) {
         let changes = self.changes.iter().filter(|(at, _)| *at < until);
-        // The entries of a folder made anew are those of the new one: its removal, if it is still
-        // to be made durable, comes before them, or it would take them along later.
+        // If the directory was recreated, the entries belong to the new one. A pending removal of
+        // the old one must become durable first, or it would delete them later.
         let made_anew = changes.clone().any(|(_, change)| change.removes(folder));
         let durable = &mut self.durable;
         let mut unnamed = false;
@@ -97,7 +98,8 @@ impl SimDisk {
             }
             !synced
         });
-        // What was in a folder went with it, and is not in one that was made anew.
+        // The entries of a removed directory are removed with it and do not appear in a recreated
+        // one.
         let is_gone = |at: u64, change: &NameChange| {
             gone.iter().any(|(removed, folder)| at < *removed && change.is_in(folder))
         };

@@ -1,4 +1,4 @@
-//! What the disk promises and what it takes away.
+//! Tests of the simulated disk's durability guarantees and failure modes.
 
 use super::*;
 
@@ -20,12 +20,12 @@ fn read(disk: &mut SimDisk, path: &str) -> Option<Vec<u8>> {
 }
 
 fn made(disk: &mut SimDisk, path: &str, data: &[u8]) {
-    run(disk, write(path, 0, data, true)).expect("a disk without faults writes");
-    run(disk, FileOp::SyncFolder { folder: "".into() }).expect("a disk without faults syncs");
+    run(disk, write(path, 0, data, true)).expect("write succeeds without faults");
+    run(disk, FileOp::SyncFolder { folder: "".into() }).expect("sync succeeds without faults");
 }
 
 #[test]
-fn synced_bytes_of_a_synced_name_survive_a_crash() {
+fn synced_file_in_synced_dir_survives_crash() {
     let mut disk = SimDisk::default();
     made(&mut disk, "a", b"hello");
     disk.crash(&mut Source::dull());
@@ -36,7 +36,7 @@ fn synced_bytes_of_a_synced_name_survive_a_crash() {
 fn unsynced_bytes_may_be_lost() {
     let mut disk = SimDisk::default();
     made(&mut disk, "a", b"hello");
-    run(&mut disk, write("a", 0, b"HELLO, world", false)).expect("a disk without faults writes");
+    run(&mut disk, write("a", 0, b"HELLO, world", false)).expect("write succeeds without faults");
     disk.crash(&mut Source::dull());
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"hello"[..]));
 }
@@ -49,7 +49,7 @@ fn unsynced_sectors_are_lost_in_any_subset() {
         made(&mut disk, "a", &[0; 2 * file::SECTOR]);
         run(&mut disk, write("a", 0, &[1; 2 * file::SECTOR], false)).expect("writes");
         disk.crash(&mut Source::seeded(seed));
-        let left = read(&mut disk, "a").expect("the name was durable");
+        let left = read(&mut disk, "a").expect("the directory entry was durable");
         only_second |= left[0] == 0 && left[2 * file::SECTOR - 1] == 1;
         torn |= left[0] == 1 && left[file::SECTOR - 1] == 0;
     }
@@ -57,18 +57,18 @@ fn unsynced_sectors_are_lost_in_any_subset() {
 }
 
 #[test]
-fn a_name_without_a_folder_sync_may_be_lost() {
+fn file_may_be_lost_without_dir_sync() {
     let mut disk = SimDisk::default();
-    run(&mut disk, write("a", 0, b"x", true)).expect("a disk without faults writes");
+    run(&mut disk, write("a", 0, b"x", true)).expect("write succeeds without faults");
     disk.crash(&mut Source::dull());
     assert_eq!(read(&mut disk, "a"), None);
 }
 
 #[test]
-fn after_a_failed_sync_the_data_is_gone_though_the_page_looked_clean() {
+fn failed_sync_loses_data_although_pages_are_clean() {
     let mut disk = SimDisk::default();
     made(&mut disk, "a", b"old");
-    run(&mut disk, write("a", 0, b"new", false)).expect("a disk without faults writes");
+    run(&mut disk, write("a", 0, b"new", false)).expect("write succeeds without faults");
     let sync = FileOp::Sync { path: "a".into() };
     let pinned = Some(DiskFault::Io);
     let as_of = disk.as_of(&sync);
@@ -80,7 +80,7 @@ fn after_a_failed_sync_the_data_is_gone_though_the_page_looked_clean() {
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"old"[..]));
 }
 
-/// A disk with two files in a folder, nothing of it synced, and a sync of all under way.
+/// Returns a disk with two unsynced files in a directory and a `SyncAll` in flight.
 fn sync_under_way() -> SimDisk {
     let mut disk = SimDisk::default();
     run(&mut disk, FileOp::CreateFolder { folder: "t-0".into() }).expect("creates");
@@ -93,12 +93,12 @@ fn sync_under_way() -> SimDisk {
 }
 
 #[test]
-fn a_sync_of_many_covers_what_was_there_when_it_was_asked_for() {
+fn sync_all_covers_only_data_written_before_submission() {
     let mut disk = sync_under_way();
     run(&mut disk, write("t-0/a", 2, b"at, and more", false)).expect("writes");
     run(&mut disk, write("t-0/new", 0, b"x", false)).expect("writes");
     let done = disk.complete(9, Lane::Sync, &Profile::dull(), &mut Source::dull());
-    assert_eq!(done.expect("it was under way").2, Ok(FileOutcome::Done));
+    assert_eq!(done.expect("the sync was in flight").2, Ok(FileOutcome::Done));
     assert_eq!(read(&mut disk, "t-0/a").as_deref(), Some(&b"that, and more"[..]));
     disk.crash(&mut Source::dull());
     assert_eq!(read(&mut disk, "t-0/a").as_deref(), Some(&b"then"[..]));
@@ -107,14 +107,15 @@ fn a_sync_of_many_covers_what_was_there_when_it_was_asked_for() {
 }
 
 #[test]
-fn of_a_failed_sync_of_many_some_files_are_synced_and_the_others_never_will_be() {
+fn failed_sync_all_syncs_some_files_and_loses_the_rest() {
     let (mut only_a, mut only_b) = (false, false);
     for seed in 0..50 {
         let mut disk = sync_under_way();
         disk.pin(Ticket(1), DiskFault::Io);
         let choices = &mut Source::seeded(seed);
-        let (_, sync, result) =
-            disk.complete(9, Lane::Sync, &Profile::dull(), choices).expect("it was under way");
+        let (_, sync, result) = disk
+            .complete(9, Lane::Sync, &Profile::dull(), choices)
+            .expect("the sync was in flight");
         assert_eq!(result, Err(FileError::Io));
         run(&mut disk, FileOp::SyncFolder { folder: "".into() }).expect("syncs");
         run(&mut disk, FileOp::SyncFolder { folder: "t-0".into() }).expect("syncs");
@@ -129,30 +130,31 @@ fn of_a_failed_sync_of_many_some_files_are_synced_and_the_others_never_will_be()
 }
 
 #[test]
-fn a_rename_is_the_old_or_the_new_file_and_never_neither() {
+fn rename_is_atomic_across_a_crash() {
     for seed in 0..50 {
         let mut disk = SimDisk::default();
         made(&mut disk, "a", b"old");
-        run(&mut disk, write("a.tmp", 0, b"new", true)).expect("a disk without faults writes");
+        run(&mut disk, write("a.tmp", 0, b"new", true)).expect("write succeeds without faults");
         let rename = FileOp::Rename { source: "a.tmp".into(), target: "a".into() };
-        run(&mut disk, rename).expect("a disk without faults renames");
+        run(&mut disk, rename).expect("rename succeeds without faults");
         disk.crash(&mut Source::seeded(seed));
-        let left = read(&mut disk, "a").expect("one of the two is there");
+        let left = read(&mut disk, "a").expect("either the old or the new file exists");
         assert!(left == b"old" || left == b"new");
     }
 }
 
 #[test]
-fn a_full_disk_takes_writes_below_what_was_allocated_and_no_others() {
+fn full_disk_accepts_writes_only_to_allocated_space() {
     let mut disk = SimDisk::default();
-    run(&mut disk, FileOp::Allocate { path: "a".into(), length: 8 }).expect("there is room");
+    run(&mut disk, FileOp::Allocate { path: "a".into(), length: 8 })
+        .expect("the disk has free space");
     disk.fill_until(10);
     run(&mut disk, write("a", 0, b"12345678", false)).expect("the space was reserved");
     assert_eq!(run(&mut disk, write("a", 8, b"9", false)), Err(FileError::NoSpace));
 }
 
 #[test]
-fn a_folder_lists_its_files_and_folders_sorted() {
+fn directory_listing_is_sorted() {
     let mut disk = SimDisk::default();
     run(&mut disk, FileOp::CreateFolder { folder: "t-0".into() }).expect("creates");
     run(&mut disk, write("t-0/b", 0, b"x", false)).expect("writes");
@@ -162,7 +164,7 @@ fn a_folder_lists_its_files_and_folders_sorted() {
 }
 
 #[test]
-fn what_a_removed_folder_held_is_not_in_the_one_made_anew() {
+fn recreated_dir_does_not_contain_old_files() {
     let mut disk = SimDisk::default();
     let folder = FilePath::from("f");
     for op in [
@@ -174,14 +176,14 @@ fn what_a_removed_folder_held_is_not_in_the_one_made_anew() {
         FileOp::SyncFolder { folder: "".into() },
         FileOp::SyncFolder { folder: folder.clone() },
     ] {
-        run(&mut disk, op).expect("a disk without faults does it");
+        run(&mut disk, op).expect("the operation succeeds without faults");
     }
     disk.crash(&mut Source::dull());
     assert_eq!((read(&mut disk, "f/old"), read(&mut disk, "f/new")), (None, Some(b"x".to_vec())));
 }
 
 #[test]
-fn a_hole_is_a_segment_that_lost_bytes_before_one_of_its_log_that_has_some() {
+fn hole_is_a_shortened_segment_before_a_non_empty_one() {
     let files = |list: &[(&str, usize)]| -> BTreeMap<FilePath, usize> {
         list.iter().map(|&(path, length)| (FilePath::from(path), length)).collect()
     };
@@ -198,13 +200,13 @@ fn a_hole_is_a_segment_that_lost_bytes_before_one_of_its_log_that_has_some() {
 }
 
 #[test]
-fn a_sync_that_ends_late_does_not_undo_a_later_one() {
+fn slow_sync_does_not_undo_a_later_sync() {
     let mut disk = SimDisk::default();
     made(&mut disk, "a", b"hello");
-    run(&mut disk, write("a", 5, b", world", false)).expect("a disk without faults writes");
+    run(&mut disk, write("a", 5, b", world", false)).expect("write succeeds without faults");
     let all = FileOp::SyncAll { files: vec!["a".into()], folders: Vec::new() };
     let as_of = disk.as_of(&all);
-    run(&mut disk, write("a", 12, b", again", true)).expect("a disk without faults writes");
+    run(&mut disk, write("a", 12, b", again", true)).expect("write succeeds without faults");
     disk.perform(0, &all, as_of, None, &Profile::dull(), &mut Source::dull()).expect("syncs");
     disk.crash(&mut Source::dull());
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"hello, world, again"[..]));

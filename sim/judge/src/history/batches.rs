@@ -1,38 +1,39 @@
-//! Reads the batches of a fetch: a decoder of our own, so that the core's is not its own judge.
+//! Decodes the record batches of a Fetch response. The decoder is deliberately separate from the
+//! core's, so that a bug there cannot hide itself.
 
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-/// What a batch is.
+/// The kind of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BatchKind {
-    /// Records outside any transaction.
+    /// Non-transactional records.
     Plain,
     /// Records of a transaction.
     Transactional,
-    /// The marker of a commit.
+    /// A COMMIT marker.
     CommitMarker,
-    /// The marker of an abort.
+    /// An ABORT marker.
     AbortMarker,
 }
 
 impl BatchKind {
-    /// Whether it is a marker.
+    /// Returns whether this is a transaction marker.
     #[must_use]
     pub const fn is_marker(self) -> bool {
         matches!(self, Self::CommitMarker | Self::AbortMarker)
     }
 }
 
-/// A batch as a reader sees it.
+/// A batch as a consumer sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// Offset of the first record.
     pub base: i64,
     /// Offset of the last record.
     pub last: i64,
-    /// The epoch of the leader that took it, or -1 when that is not known.
+    /// The partition leader epoch, or -1 if unknown.
     #[serde(default = "unknown")]
     pub leader_epoch: i32,
     /// The producer id, or -1.
@@ -41,14 +42,14 @@ pub struct Batch {
     pub epoch: i16,
     /// Sequence of the first record, or -1.
     pub sequence: i32,
-    /// What it is.
+    /// The kind of batch.
     pub kind: BatchKind,
-    /// Of a marker: the coordinator epoch in it.
+    /// The coordinator epoch, if the batch is a marker.
     pub coordinator_epoch: i32,
     /// The application ids of the records, in order.
     pub apps: Vec<u64>,
-    /// Offsets of the records counted from `base`; empty when they are 0, 1, 2 and so on to the
-    /// last offset: log cleaning took nothing.
+    /// The offset deltas of the records, relative to `base`. Empty if they are consecutive from 0
+    /// to the last offset, that is, if compaction removed no record.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deltas: Vec<i64>,
 }
@@ -58,19 +59,19 @@ const fn unknown() -> i32 {
 }
 
 impl Batch {
-    /// What stays of a batch whatever is cleaned: producer, epoch, sequence, kind.
+    /// Returns the fields that compaction preserves: producer id, epoch, sequence and kind.
     #[must_use]
     pub const fn identity(&self) -> (i64, i16, i32, BatchKind) {
         (self.pid, self.epoch, self.sequence, self.kind)
     }
 
-    /// Whether it is what cleaning left of a marker.
+    /// Returns whether this is the empty batch that compaction leaves in place of a marker.
     #[must_use]
     pub const fn is_emptied_marker(&self) -> bool {
         self.pid < 0 && self.apps.is_empty()
     }
 
-    /// Offset and application id of every record.
+    /// Returns the offset and application id of every record.
     pub fn records(&self) -> impl Iterator<Item = (i64, u64)> + '_ {
         (0_i64..).zip(&self.apps).enumerate().map(|(at, (dense, &app))| {
             (self.base + self.deltas.get(at).copied().unwrap_or(dense), app)
@@ -80,8 +81,8 @@ impl Batch {
 
 const HEADER: usize = 61;
 
-/// Reads the whole batches in `bytes`; `None` when something in there is no batch or its CRC is
-/// wrong. A batch cut short at the end is left out, as Kafka's clients do.
+/// Decodes the complete batches in `bytes`. Returns `None` if a batch is malformed or its CRC is
+/// wrong. A truncated batch at the end is ignored, as in Kafka's clients.
 #[must_use]
 pub fn parse_batches(mut bytes: Bytes) -> Option<Vec<Batch>> {
     let mut batches = Vec::new();
@@ -124,7 +125,8 @@ fn parse_batch(mut bytes: Bytes) -> Option<Batch> {
         deltas: Vec::new(),
     };
     if count == 0 && attributes & 0x20 != 0 {
-        // What cleaning has left of a marker whose transaction is gone: it says nothing any more.
+        // Compaction emptied this marker after removing its transaction, so it no longer has an
+        // effect.
         batch.pid = -1;
         batch.kind = BatchKind::Plain;
     }
@@ -152,13 +154,14 @@ fn parse_batch(mut bytes: Bytes) -> Option<Batch> {
     }
     let dense = batch.apps.len() as i64;
     if !has_holes && dense != last - base + 1 {
-        // Cleaning took the last ones, or it is a marker.
+        // Either compaction removed the last records, or this is a marker.
         batch.deltas = (0..dense).collect();
     }
     Some(batch)
 }
 
-/// Offset delta, key, and the value or, of a tombstone, the value of its header.
+/// Returns the offset delta, the key and the value. For a tombstone, returns the value of its first
+/// header instead.
 fn parse_record(bytes: &mut Bytes) -> Option<(i64, Bytes, Bytes)> {
     let length = usize::try_from(varint(bytes)?).ok()?;
     if bytes.len() < length {

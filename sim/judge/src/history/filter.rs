@@ -1,5 +1,5 @@
-//! What a read_committed application is shown: the filter of the Java client
-//! (`docs/protocol.md` §8.3).
+//! The Java client's filter for read_committed fetches, which decides which records reach the
+//! application (`docs/protocol.md` §8.3).
 
 use std::collections::BTreeSet;
 
@@ -14,11 +14,11 @@ pub struct Delivered {
     pub app: u64,
 }
 
-/// The records of a fetch that the application sees.
+/// Returns the records of a fetch that the application sees.
 ///
-/// As the Java client does: the aborted list, sorted by first offset; before each batch the
-/// entries at or below its last offset make their producers aborted ones; an abort marker ends
-/// that; batches of aborted producers, and all markers, are dropped.
+/// This follows the Java client. The aborted transactions are sorted by first offset. Before each
+/// batch, the entries at or below its last offset mark their producers as aborted, and an ABORT
+/// marker clears that. Batches of aborted producers and all markers are dropped.
 #[must_use]
 pub fn deliver(fetch: &Fetch) -> Vec<Delivered> {
     let mut aborted = fetch.aborted.clone();

@@ -1,23 +1,23 @@
-//! Histories as text: one JSON object a line, in the order of events.
+//! The text format of a history: one JSON object per line, in event order.
 //!
-//! A line is an [`Entry`]: `at_us`, `client`, `event` (the event's name in snake case) and the
-//! event's own fields, under the names they have in [`Event`](super::Event):
+//! Each line is an [`Entry`] with `at_us`, `client`, `event` (the event's name in snake case) and
+//! the event's fields, named as in [`Event`](super::Event):
 //!
 //! ```json
 //! {"at_us":1200,"client":3,"event":"sent","app":7,"part":0,"txn":null,"pid":4,"epoch":0,"sequence":0}
 //! {"at_us":1900,"client":3,"event":"send_ended","app":7,"outcome":"ok","offset":12}
 //! ```
 //!
-//! A fetch carries its batches decoded, so that the judge needs no broker and no codec.
+//! A fetch contains its batches in decoded form, so the checker needs neither a broker nor a codec.
 
 use super::{Entry, History};
 
-/// A line that is no entry of a history.
+/// A line that could not be parsed as a history entry.
 #[derive(Debug)]
 pub struct BadLine {
-    /// Its number, from 1 on.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// The parse error.
     pub why: serde_json::Error,
 }
 
@@ -30,11 +30,11 @@ impl core::fmt::Display for BadLine {
 impl core::error::Error for BadLine {}
 
 impl History {
-    /// Reads a history; empty lines count for nothing.
+    /// Parses a history, ignoring empty lines.
     ///
     /// # Errors
     ///
-    /// The first line that is no entry.
+    /// Returns an error for the first line that is not a valid entry.
     pub fn from_json_lines(text: &str) -> Result<Self, BadLine> {
         let mut entries: Vec<Entry> = Vec::new();
         for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
@@ -44,11 +44,11 @@ impl History {
         Ok(Self { entries })
     }
 
-    /// Writes a history.
+    /// Writes the history as JSON lines.
     ///
     /// # Errors
     ///
-    /// Those of the writer.
+    /// Returns any error from the writer.
     pub fn write_json_lines(&self, out: &mut impl std::io::Write) -> std::io::Result<()> {
         for entry in &self.entries {
             serde_json::to_writer(&mut *out, entry)?;
@@ -63,9 +63,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_that_is_no_entry_is_named() {
+    fn parse_error_reports_the_line_number() {
         let text = "{\"at_us\":1,\"client\":0,\"event\":\"crashed\"}\n\nnonsense\n";
-        let bad = History::from_json_lines(text).expect_err("the third line is nonsense");
+        let bad = History::from_json_lines(text).expect_err("line 3 is not valid JSON");
         assert_eq!(bad.line, 3);
     }
 }

@@ -1,20 +1,21 @@
-//! The keys of the simulated records: shared by some, so that on a compacted topic records
-//! supersede each other, and some records are tombstones.
+//! The keys of the simulated records. Some records share a key, so that they supersede each other
+//! on a compacted topic, and some are tombstones.
 //!
-//! Both follow from the application id, so a judge knows them of a record that it never saw.
+//! Both properties are derived from the application id, so an oracle knows them even for a record
+//! that was never fetched.
 
-/// The keys that are shared.
+/// The number of shared keys.
 const SHARED: u64 = 7;
-/// Above them, each record has its own.
+/// The bit that is set in every key that belongs to a single record.
 const OWN: u64 = 1 << 32;
 
-/// The key of a record.
+/// Returns the key of a record.
 #[must_use]
 pub const fn key_of(app: u64) -> u64 {
     if app.is_multiple_of(3) { OWN | app } else { app % SHARED }
 }
 
-/// Whether a record has no value.
+/// Returns whether a record is a tombstone.
 #[must_use]
 pub const fn is_tombstone(app: u64) -> bool {
     app % 8 == 5

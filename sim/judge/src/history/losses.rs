@@ -1,16 +1,18 @@
-//! Losses of power that took acknowledged things along: what was seen after the last turn that is
-//! left never happened.
+//! Handles power losses that discard acknowledged writes, by removing everything that clients
+//! observed after the last surviving turn.
 //!
-//! With `durability=os` the broker comes back in a state that was true before the power went, and
-//! promises nothing about what came after it. The clients lost power too, and nothing that they had
-//! sent is under way any more. So the history without what they saw in between is one of a broker
-//! that kept everything, and is judged as such: what had been asked before then and was answered
-//! after it may have been done or not, and everything else is as strict as ever.
+//! With `durability=os` the broker restarts in a state that it had at some point before the power
+//! loss, and guarantees nothing about later changes. The clients lose power too, so none of their
+//! requests is still in flight. Without the observations from that interval, the history is that of
+//! a broker that lost nothing, and is checked as such. An operation that started before the
+//! interval and completed inside it may or may not have been applied. All other checks are
+//! unchanged.
 
 use super::{Entry, Event, History};
 
 impl History {
-    /// The history without what losses of power took back; `None` when there was none.
+    /// Returns the history without the events that power losses invalidated, or `None` if there was
+    /// no power loss.
     #[must_use]
     pub fn without_losses(&self) -> Option<Self> {
         let losses = self.entries.iter().filter_map(|entry| match entry.event {
@@ -32,8 +34,8 @@ impl History {
     }
 }
 
-/// What is left of an event that was taken back: what happened to the broker, and that an attempt is
-/// over.
+/// Returns the part of an invalidated event that remains true: events of the broker itself, and the
+/// fact that an attempt has ended.
 fn left_of(event: &Event) -> Option<Event> {
     match *event {
         Event::TxnAnswered { request, .. } => Some(Event::TxnSettled { request, arrived: true }),
@@ -76,21 +78,21 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_after_the_last_turn_that_is_left_was_none() {
-        let left = acknowledged_at(30, 20).without_losses().expect("power was lost");
+    fn ack_after_the_last_surviving_turn_is_discarded() {
+        let left = acknowledged_at(30, 20).without_losses().expect("the history has a power loss");
         assert!(!left.entries.iter().any(|entry| matches!(entry.event, Event::SendEnded { .. })));
-        assert_eq!(left.entries.len(), 3, "it was sent, the broker died and came back");
+        assert_eq!(left.entries.len(), 3, "expected the send, the crash and the power loss");
     }
 
     #[test]
-    fn an_acknowledgement_before_it_counts() {
+    fn ack_before_the_first_lost_turn_is_kept() {
         let history = acknowledged_at(15, 20);
-        let left = history.without_losses().expect("power was lost");
+        let left = history.without_losses().expect("the history has a power loss");
         assert_eq!(left.entries, history.entries);
     }
 
     #[test]
-    fn a_history_without_losses_is_judged_as_it_is() {
+    fn history_without_power_loss_is_unchanged() {
         assert!(History::default().without_losses().is_none());
     }
 }

@@ -1,21 +1,22 @@
-//! What clients saw, as plain events: the input of the oracles.
+//! The history: a list of the events that clients observed. It is the input of the oracles.
 //!
-//! Nothing in here or in [`crate::oracles`] knows the simulated world. Whoever drives a broker
-//! (this simulator, the server on madsim, a torture run over sockets, even Apache Kafka) can
-//! write a history and have it judged. The rules for writing one:
+//! Neither this module nor [`crate::oracles`] depends on the simulated world. Any test harness (the
+//! simulator, the server on madsim, a torture run over sockets, also against Apache Kafka) can
+//! write a history and have it checked. A history must follow these rules:
 //!
-//! * Every record carries an **application id** of its own, as the first eight bytes (big endian)
-//!   of its value, or, of a tombstone, of its first header. On a compacted topic the id says the
-//!   key too ([`key_of`]), and whether it is a tombstone ([`is_tombstone`]). Ids of one client to one partition ascend in the order of sending.
-//! * Every transaction has a number of its own, whatever transactional id it ran under.
-//! * An operation is [`Event::Sent`]-like when it is begun and ends with an [`Outcome`]: `Ok` and
-//!   `Failed` are promises, `Maybe` is what a lost answer leaves. An operation that never ended
-//!   counts as `Maybe`. `Failed` may be said only when the broker has refused the operation *and*
-//!   no earlier attempt of it can have been applied.
-//! * `at_us` is the time of the observer, one clock for the whole history, and events are in its
-//!   order. A [`Fetch`] also says when it was asked.
-//! * At the end, with no client active and no transaction open, a reader fetches every partition
-//!   from its start to its end in both isolations, and those fetches are marked as final.
+//! * Every record carries a unique **application id** in the first eight bytes (big endian) of its
+//!   value or, for a tombstone, of its first header. On a compacted topic the id also determines
+//!   the key ([`key_of`]) and whether the record is a tombstone ([`is_tombstone`]). The ids that
+//!   one client sends to one partition increase in send order.
+//! * Every transaction has a unique number, regardless of its transactional id.
+//! * An operation starts with an event such as [`Event::Sent`] and ends with an [`Outcome`]. `Ok`
+//!   and `Failed` are definite. `Maybe` is the outcome after a lost response, and of an operation
+//!   that never ended. `Failed` may be recorded only if the broker rejected the operation *and* no
+//!   earlier attempt can have been applied.
+//! * `at_us` is the observer's time. The whole history uses one clock, and events are ordered by
+//!   it. A [`Fetch`] also records when its request was sent.
+//! * At the end, when no client is active and no transaction is open, a consumer reads every
+//!   partition from start to end at both isolation levels. These fetches are marked as final.
 
 mod batches;
 mod filter;
@@ -30,19 +31,19 @@ pub use self::keys::{is_tombstone, key_of};
 
 use serde::{Deserialize, Serialize};
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was done, and the client was told so.
+    /// The operation was applied and acknowledged.
     Ok,
-    /// It was not done and never will be.
+    /// The operation was not applied and never will be.
     Failed,
-    /// It may have been done, or may yet be.
+    /// The operation may have been applied, or may still be applied later.
     Maybe,
 }
 
-/// How a member of a group speaks to the coordinator.
+/// The protocol that a group member uses with the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupProtocol {
@@ -59,28 +60,29 @@ pub type Txn = u32;
 /// A client, numbered by the writer of the history.
 pub type ClientId = u16;
 
-/// Something that happened, when, and to which client.
+/// An event with its time and client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// When, in microseconds.
+    /// The time of the event, in microseconds.
     pub at_us: u64,
-    /// To whom.
+    /// The client that observed the event.
     pub client: ClientId,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// What a request asks of a transaction's coordinator, or of a leader that asks it.
+/// The kind of a transactional request. It goes to the transaction coordinator, or to a partition
+/// leader that contacts the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TxnAsk {
     /// InitProducerId.
     Init {
-        /// After how many ms an open transaction may be aborted.
+        /// The transaction timeout, in milliseconds.
         timeout_ms: i32,
     },
-    /// AddPartitionsToTxn up to v3, of partitions of the clients' topic.
+    /// AddPartitionsToTxn up to v3, for partitions of the workload topic.
     AddPartitions {
         /// The partitions.
         parts: Vec<Part>,
@@ -92,32 +94,33 @@ pub enum TxnAsk {
     },
     /// EndTxn.
     End {
-        /// Commit, or else abort.
+        /// True for a commit, false for an abort.
         commit: bool,
-        /// Whether it raises the epoch, as from v5 on.
+        /// Whether the request bumps the epoch (v5 and later).
         bumps: bool,
     },
     /// A transactional Produce.
     Produce {
-        /// The partition; none when it is of another topic.
+        /// The partition, or `None` if it belongs to another topic.
         part: Option<Part>,
-        /// Whether it adds its partition, as from v12 on.
+        /// Whether the request implicitly adds its partition to the transaction (v12 and later).
         adds: bool,
     },
     /// TxnOffsetCommit.
     CommitOffsets {
         /// The group's number.
         group: u16,
-        /// Whether it adds the group's partition, as from v5 on.
+        /// Whether the request implicitly adds the group's offsets partition to the transaction (v5
+        /// and later).
         adds: bool,
     },
 }
 
-/// What happened.
+/// An event in a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
-    /// A record was handed to the network for the first time.
+    /// A record was sent for the first time.
     Sent {
         /// The record's application id.
         app: u64,
@@ -129,22 +132,22 @@ pub enum Event {
         pid: i64,
         /// The producer epoch, or -1.
         epoch: i16,
-        /// The record's own sequence, or -1.
+        /// The record's sequence number, or -1.
         sequence: i32,
     },
-    /// What became of a record.
+    /// A send completed.
     SendEnded {
-        /// The record.
+        /// The record's application id.
         app: u64,
-        /// How.
+        /// The outcome.
         outcome: Outcome,
-        /// Its offset when the outcome is Ok, and the answer said it.
+        /// The record's offset, if the outcome is `Ok` and the response included it.
         offset: Option<i64>,
     },
-    /// A producer was refused for what its identity or its sequences are. Not to be said where the
-    /// broker was told to forget the producer or its transactional id.
+    /// A request was rejected because of its producer id or sequence number. Must not be recorded
+    /// if the broker is configured to expire the producer or its transactional id.
     Refused {
-        /// The error code: 45, 46 and 59 are about sequences, 49 is about the identity.
+        /// The error code: 45, 46 and 59 concern sequence numbers, 49 concerns the producer id.
         code: i16,
         /// The transactional id's number, if it has one.
         id: Option<u32>,
@@ -152,43 +155,43 @@ pub enum Event {
         pid: i64,
         /// The producer epoch.
         epoch: i16,
-        /// The first record of the batch and its partition, where it was one that was refused with
-        /// nothing of the same producer still under way before it.
+        /// The first record and the partition of the rejected batch. Set only if no earlier batch
+        /// of the same producer was still in flight.
         batch: Option<(u64, Part)>,
     },
-    /// Where a partition ends was asked for and answered (ListOffsets, latest).
+    /// A ListOffsets request for the latest offset completed.
     Listed {
         /// The partition.
         part: Part,
-        /// Whether read_committed was asked for.
+        /// Whether the request used read_committed.
         committed: bool,
-        /// The answer.
+        /// The returned offset.
         offset: i64,
-        /// When it was asked.
+        /// When the request was sent.
         asked_us: u64,
     },
-    /// An operator tells a partition to end what a producer has in it (WriteTxnMarkers), from now on
-    /// or whenever that arrives.
+    /// An operator sent WriteTxnMarkers to end a producer's transaction in a partition. The request
+    /// may take effect at any later time.
     MarkerAsked {
         /// The partition.
         part: Part,
         /// The producer id.
         pid: i64,
     },
-    /// Where the records of a leader epoch end was asked for and answered (OffsetForLeaderEpoch).
+    /// An OffsetForLeaderEpoch request completed.
     LeaderEpochEnded {
         /// The partition.
         part: Part,
-        /// The epoch that was asked for.
+        /// The requested epoch.
         asked: i32,
-        /// The answer: the newest epoch not above it.
+        /// The returned epoch: the latest one that is not greater than the requested one.
         epoch: i32,
-        /// The answer: the offset behind that epoch's last record.
+        /// The returned end offset: the offset after that epoch's last record.
         end: i64,
-        /// Where the log began, asked for after that.
+        /// The log start offset, requested after this response.
         log_start: i64,
     },
-    /// A producer was given its identity: owners with an older epoch are fenced from here on.
+    /// InitProducerId succeeded. Producers with an older epoch are fenced from now on.
     Initialized {
         /// The transactional id's number.
         id: u32,
@@ -197,65 +200,65 @@ pub enum Event {
         /// The producer epoch.
         epoch: i16,
     },
-    /// A transaction was begun at the client.
+    /// The client began a transaction.
     Begun {
         /// The transaction.
         txn: Txn,
         /// The transactional id's number.
         id: u32,
     },
-    /// The end of a transaction was asked for, for the first time.
+    /// The client requested the end of a transaction for the first time.
     EndAsked {
         /// The transaction.
         txn: Txn,
-        /// Commit, or else abort.
+        /// True for a commit, false for an abort.
         commit: bool,
     },
-    /// The end of a transaction was answered, or given up on.
+    /// The client received the EndTxn response or gave up on it.
     Ended {
         /// The transaction.
         txn: Txn,
-        /// Commit, or else abort.
+        /// True for a commit, false for an abort.
         commit: bool,
-        /// How.
+        /// The outcome.
         outcome: Outcome,
     },
-    /// The database outside decided a transaction of two phases (KIP-939), durably.
+    /// The external database durably decided a two-phase commit transaction (KIP-939).
     Decided {
         /// The transaction.
         txn: Txn,
-        /// Commit, or else abort.
+        /// True for a commit, false for an abort.
         commit: bool,
     },
-    /// An instance was told that it keeps a transaction that another one left open.
+    /// InitProducerId reported that it kept a transaction that another producer instance left open.
     Kept {
         /// The transactional id's number.
         id: u32,
-        /// The producer id that the transaction was begun as.
+        /// The producer id of the kept transaction.
         pid: i64,
-        /// The producer epoch that it was begun as.
+        /// The producer epoch of the kept transaction.
         epoch: i16,
-        /// The transaction that was begun so; `None` if none was.
+        /// The transaction that began with this producer id and epoch, or `None` if there is none.
         txn: Option<Txn>,
-        /// When it asked.
+        /// When the request was sent.
         asked_us: u64,
     },
-    /// A group's offset was committed, or put into a transaction. A client that asks for the same
-    /// offset again has ended the first one.
+    /// A client requested an offset commit, with or without a transaction. A client must end one
+    /// commit before it commits the same offset again.
     OffsetAsked {
         /// The group's number.
         group: u16,
-        /// The partition the offset is of.
+        /// The partition.
         part: Part,
         /// The offset.
         offset: i64,
         /// Its transaction, if any.
         txn: Option<Txn>,
-        /// As which member it was committed, numbered as in [`Event::Held`], if as one.
+        /// The committing member, if any, numbered as in [`Event::Held`].
         #[serde(default)]
         owner: Option<u32>,
     },
-    /// What became of an offset.
+    /// An offset commit completed.
     OffsetEnded {
         /// The group's number.
         group: u16,
@@ -263,10 +266,10 @@ pub enum Event {
         part: Part,
         /// The offset.
         offset: i64,
-        /// How; of an offset in a transaction: whether the broker took it.
+        /// The outcome. For a transactional commit, whether the broker accepted the pending offset.
         outcome: Outcome,
     },
-    /// A group's offset was read.
+    /// A group's committed offset was fetched.
     OffsetSeen {
         /// The group's number.
         group: u16,
@@ -274,246 +277,250 @@ pub enum Event {
         part: Part,
         /// The offset, -1 for none.
         offset: i64,
-        /// When it was asked for.
+        /// When the request was sent.
         asked_us: u64,
-        /// Whether it was read at the end.
+        /// Whether this is the final read.
         is_final: bool,
     },
-    /// A member of a group was given its partitions.
+    /// A group member received its assignment.
     Assigned {
         /// The group's number.
         group: u16,
         /// The generation.
         generation: i32,
-        /// A number of the member id, or of the instance id of a static member.
+        /// A number that identifies the member id, or the instance id of a static member.
         owner: u32,
         /// The partitions.
         parts: Vec<Part>,
-        /// When the assignment was asked for.
+        /// When the assignment was requested.
         asked_us: u64,
     },
-    /// A coordinator's answer says that a member has these partitions. They are its own until it
-    /// lets go of them, at least as long as its timeouts allow.
+    /// A coordinator response confirmed that a member owns these partitions. The member owns them
+    /// until it releases them or one of its timeouts expires.
     Held {
         /// The group's number.
         group: u16,
-        /// A number of the member id, or of the instance id of a static member; never 0.
+        /// A number that identifies the member id, or the instance id of a static member. Never 0.
         owner: u32,
         /// The member epoch, or the generation.
         epoch: i32,
-        /// All its partitions, with those that it is to let go of and has not yet.
+        /// All partitions that the member owns, including those that it still has to revoke.
         parts: Vec<Part>,
-        /// When the answer was asked for.
+        /// When the request was sent.
         asked_us: u64,
-        /// When the coordinator may give up on it at the earliest, if it hears no more of it.
+        /// The earliest time at which the coordinator may remove the member if it receives no
+        /// further request from it.
         until_us: u64,
     },
-    /// A member is about to tell the coordinator that it has no other partitions than these: with
-    /// a heartbeat, a join or a leave, which may arrive or not.
+    /// A member is about to report to the coordinator that it owns only these partitions. The
+    /// request (a heartbeat, join or leave) may or may not arrive.
     LetGo {
         /// The group's number.
         group: u16,
-        /// The member's number; 0 when it has none yet.
+        /// The member's number, or 0 if it has none yet.
         owner: u32,
-        /// What it still has.
+        /// The partitions that the member still owns.
         kept: Vec<Part>,
-        /// Which protocol it speaks.
+        /// The member's group protocol.
         protocol: GroupProtocol,
     },
-    /// A record about to be sent is made from another one that the group consumed, in one
-    /// transaction with the group's offset behind that one.
+    /// A record that is about to be sent is derived from a record that the group consumed. The same
+    /// transaction commits the group's offset past the consumed record.
     Derived {
-        /// The record.
+        /// The output record.
         app: u64,
         /// The group's number.
         group: u16,
-        /// The record that was consumed.
+        /// The consumed record.
         from: u64,
     },
     /// A partition was read.
     Fetched(Box<Fetch>),
-    /// A node that had only what was durable at that moment was started beside the one that
-    /// lives, and this is all it serves of a partition.
+    /// A shadow node was started next to the running node from only the data that was durable at
+    /// that time. This is everything that it serves for one partition.
     Recovered {
         /// The partition.
         part: Part,
-        /// Where its log begins.
+        /// The log start offset.
         log_start: i64,
         /// Its batches.
         batches: Vec<Batch>,
     },
-    /// Such a node could not be started, or did not serve a partition.
+    /// A shadow node failed to start or did not serve a partition.
     Unrecovered {
-        /// Why, in words.
+        /// A description of the failure.
         reason: String,
     },
-    /// An answer left batches in a file that does not hold them.
+    /// A response referred to a file region that does not contain its batches.
     Misnamed {
-        /// Which, in words.
+        /// A description of the region.
         what: String,
     },
-    /// The right of a guest is to be given or taken.
+    /// A request to grant or revoke a permission of the restricted client was sent.
     RightAsked {
-        /// To write, or else to read.
+        /// True for the write permission, false for the read permission.
         write: bool,
-        /// Given, or else taken.
+        /// True to grant, false to revoke.
         granted: bool,
     },
-    /// That is done, or may be.
+    /// A request to grant or revoke a permission completed.
     RightEnded {
-        /// To write, or else to read.
+        /// True for the write permission, false for the read permission.
         write: bool,
-        /// Given, or else taken.
+        /// True to grant, false to revoke.
         granted: bool,
-        /// Whether it is certain.
+        /// The outcome.
         outcome: Outcome,
     },
-    /// The guest has tried, and was served or refused.
+    /// A request of the restricted client was served or denied.
     Tried {
-        /// To write, or else to read.
+        /// True for a write, false for a read.
         write: bool,
-        /// For want of the right to it.
+        /// Whether the request failed with an authorization error.
         refused: bool,
-        /// When it was asked.
+        /// When the request was sent.
         asked_us: u64,
     },
-    /// A broker wrote for itself what its own log refuses for its size.
+    /// A log rejected an internal record of its own broker as too large.
     Overlarge,
-    /// In a broker's data directory something changed that is not the broker's.
+    /// A file or directory that does not belong to the broker changed in its data directory.
     Trespassed {
-        /// What, in words.
+        /// A description of the change.
         what: String,
     },
-    /// A request about a transaction was sent; each attempt is one.
+    /// A transactional request was sent. Each attempt is a separate event.
     TxnAsked {
         /// The number of the attempt.
         request: u64,
-        /// The connection; 0 for one beside those that the client knows. A client has one at a
-        /// time, and has given up on what it sent before when it uses another.
+        /// The connection, or 0 for one that the client does not track. A client uses one
+        /// connection at a time, and abandons its earlier requests when it switches to another.
         conn: u64,
-        /// The transactional id's number. It was never used before the history begins.
+        /// The transactional id's number. The id must be unused before the history begins.
         id: u32,
         /// The producer id that was sent, or -1.
         pid: i64,
         /// The producer epoch that was sent, or -1.
         epoch: i16,
-        /// What is asked.
+        /// The kind of request.
         ask: TxnAsk,
     },
-    /// The answer came.
+    /// The response to a transactional request arrived.
     TxnAnswered {
         /// The number of the attempt.
         request: u64,
         /// The error code, 0 for none.
         code: i16,
-        /// The producer id that InitProducerId, and EndTxn from v5 on, tell; else -1.
+        /// The producer id returned by InitProducerId or by EndTxn v5 and later, otherwise -1.
         pid: i64,
-        /// The producer epoch that they tell; else -1.
+        /// The producer epoch returned by those requests, otherwise -1.
         epoch: i16,
-        /// It is of a coordinator, or rests on one, that was replaced and had not heard of it: it
-        /// answers as of then, or not at all.
+        /// Whether the response came from, or depends on, a coordinator that had been replaced and
+        /// did not know it yet. Such a coordinator responds from stale state or not at all.
         #[serde(default)]
         of_old: bool,
     },
-    /// An attempt that was not answered, or with a code that leaves open what became of it, has no
-    /// effect any more from here on. Who cannot know that never says so.
+    /// An attempt that got no response, or an error that leaves its outcome unknown, can no longer
+    /// take effect. A harness that cannot know this never records the event.
     TxnSettled {
         /// The number of the attempt.
         request: u64,
-        /// Whether it reached the broker at all.
+        /// Whether the request reached the broker.
         arrived: bool,
     },
     /// The broker's wall clock jumped.
     ClockJumped,
-    /// The epoch of a transactional id whose transaction was over was moved while nobody
-    /// coordinated it.
+    /// The harness changed the epoch of a transactional id that had no open transaction, while no
+    /// coordinator was running for it.
     EpochMoved {
         /// The transactional id's number.
         id: u32,
         /// Its producer id.
         pid: i64,
-        /// The epoch from now on.
+        /// The new epoch.
         epoch: i16,
     },
-    /// The finalized level of transaction.version may be this one from now on. Where no level is
-    /// said it may be any.
+    /// The finalized level of transaction.version may have this value from now on. In a history
+    /// without this event it may have any value.
     Level {
         /// The level.
         level: i16,
     },
-    /// The broker is several: a coordinator of them may be replaced and not know, and has confirmed what
-    /// it says from memory (`core/src/txn/confirm.rs`).
+    /// The brokers form a cluster. A coordinator may have been replaced without knowing it, so it
+    /// verifies that it is still the leader before it responds from memory.
     Members,
-    /// An answer to a fetch tells the bounds as they were before its records were read, each read by
-    /// itself, as Apache Kafka's do: the records may go beyond them.
+    /// The broker reads a partition's offsets one at a time and before the records, as Apache Kafka
+    /// does. The records in a Fetch response may therefore extend past the offsets that it reports.
     BoundsFirst,
-    /// A node died.
+    /// A node crashed.
     Crashed,
-    /// A broker that promises no durability (`durability=os`) lost power, its clients with it, and has
-    /// come back. What they saw from `since_us` to `lost_us` never happened:
+    /// A broker without a durability guarantee (`durability=os`) and its clients lost power and
+    /// have restarted. Their observations from `since_us` to `lost_us` are discarded: see
     /// [`History::without_losses`].
     PowerLost {
-        /// When the first turn was made that is lost; when power was lost, if none is.
+        /// The time of the first lost turn, or of the power loss if no turn was lost.
         since_us: u64,
         /// When power was lost.
         lost_us: u64,
-        /// Whether all is there that a checkpoint had made durable.
+        /// Whether all data that a checkpoint had made durable survived.
         keeps_durable: bool,
     },
-    /// Durable bytes were destroyed: what is lost may be missed, and never be made up for.
+    /// Durable data was destroyed. The broker may omit the lost data but must never return wrong
+    /// data in its place.
     Damaged {
-        /// Of records; else both checkpoint files.
+        /// True if records were damaged, false if both checkpoint files were.
         records: bool,
     },
-    /// The clients' topic is compacted.
+    /// The workload topic is compacted.
     Compacts {
-        /// Whether tombstones may go before the world ends.
+        /// Whether tombstones may expire before the run ends.
         tombstones_expire: bool,
     },
-    /// A node serves.
+    /// A node started serving requests.
     Served,
-    /// Faults ended; what is open has to end.
+    /// Fault injection stopped. All open operations must now complete.
     Healed,
-    /// Whoever is alone with what they ask about was told something else than the one right answer.
+    /// A conformance check, which has exclusive use of the resources that it tests, got an
+    /// unexpected response.
     Misanswered {
-        /// What was asked, what was told and what is right, in words.
+        /// A description of the request, the actual response and the expected response.
         what: String,
     },
-    /// After the faults ended something did not.
+    /// An operation did not complete after fault injection stopped.
     Stuck {
-        /// What, in words.
+        /// A description of the operation.
         reason: String,
     },
 }
 
-/// One answer to a fetch of one partition, without error.
+/// A successful Fetch response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetch {
     /// The partition.
     pub part: Part,
-    /// Whether read_committed was asked for.
+    /// Whether the request used read_committed.
     pub committed: bool,
-    /// Where reading was to begin.
+    /// The fetch offset.
     pub from: i64,
-    /// When it was asked.
+    /// When the request was sent.
     pub asked_us: u64,
-    /// The answer's high watermark.
+    /// The high watermark in the response.
     pub high_watermark: i64,
-    /// The answer's last stable offset.
+    /// The last stable offset in the response.
     pub last_stable: i64,
-    /// The answer's log start offset.
+    /// The log start offset in the response.
     pub log_start: i64,
     /// The aborted transactions: producer id and first offset.
     pub aborted: Vec<(i64, i64)>,
     /// The batches.
     pub batches: Vec<Batch>,
-    /// Whether it belongs to the reading at the end.
+    /// Whether the fetch is part of the final read.
     pub is_final: bool,
-    /// The broker that answered. One that leads no more may answer what was, never go back.
+    /// The broker that responded. A former leader may return stale offsets, but its offsets never
+    /// decrease.
     pub broker: usize,
 }
 
-/// Everything that happened, in order.
+/// All events of a run, in order.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// The entries.

@@ -1,4 +1,5 @@
-//! O20: who is alone with their topics, groups and transactional ids gets the one right answer.
+//! O20: a client with exclusive use of its topics, groups and transactional ids gets exactly the
+//! expected responses.
 
 use super::{Facts, Findings};
 use crate::history::Event;

@@ -1,24 +1,24 @@
-//! What log cleaning may take from a compacted topic, and nothing else: records of transactions
-//! that were not committed, records with a newer committed one of their key, and tombstones whose
-//! time is over, together with what they superseded.
+//! Defines which records compaction may remove: records of uncommitted transactions, records
+//! superseded by a newer committed record with the same key, and expired tombstones together with
+//! the records that they superseded.
 
 use std::collections::BTreeMap;
 
 use super::Facts;
 use crate::history::{Batch, Outcome, Part, is_tombstone, key_of};
 
-/// Of every key of a partition the offset of the newest record that is there.
+/// The offset of the latest existing record for each partition and key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Newest(BTreeMap<(Part, u64), i64>);
 
 impl Newest {
-    /// Takes note of a record that is there.
+    /// Adds an existing record.
     pub(super) fn add(&mut self, part: Part, offset: i64, app: u64) {
         let newest = self.0.entry((part, key_of(app))).or_insert(offset);
         *newest = (*newest).max(offset);
     }
 
-    /// What there is of one partition.
+    /// Builds the map from the batches of one partition.
     pub(super) fn of(part: Part, batches: &[Batch]) -> Self {
         let mut newest = Self::default();
         for (offset, app) in batches.iter().flat_map(Batch::records) {
@@ -28,7 +28,8 @@ impl Newest {
     }
 }
 
-/// Whether one may be what cleaning left of the other, or was before a crash undid the cleaning.
+/// Returns whether one batch may be the compacted form of the other. Either order is possible,
+/// because a crash can undo a compaction.
 pub(super) fn agree(one: &Batch, other: &Batch) -> bool {
     let same = one.identity() == other.identity();
     let emptied = one.is_emptied_marker() || other.is_emptied_marker();
@@ -40,7 +41,8 @@ pub(super) fn agree(one: &Batch, other: &Batch) -> bool {
 }
 
 impl Facts<'_> {
-    /// Whether a record may be gone that was at `at`, when these are the newest of their keys.
+    /// Returns whether compaction may have removed the record at offset `at`, given the latest
+    /// offset of each key.
     pub(super) fn may_be_cleaned(&self, app: u64, at: Option<i64>, newest: &Newest) -> bool {
         let (Some(known), true) = (self.apps.get(&app), self.compacted) else { return false };
         let txn = known.txn.map(|txn| self.txns.get(&txn).and_then(|txn| txn.ended));

@@ -1,4 +1,4 @@
-//! O8: a decision that was acknowledged never flips.
+//! O8: an acknowledged commit or abort is never reversed.
 
 use super::{Facts, Findings};
 use crate::history::Outcome;
@@ -12,7 +12,10 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 let Some(known) = txn.and_then(|txn| facts.txns.get(&txn)) else { continue };
                 if known.ended == Some((true, Outcome::Failed)) && commit {
                     findings.add(8, || {
-                        format!("the commit of transaction {txn:?} was refused and its marker is at {part}-{offset}")
+                        format!(
+                            "the commit of transaction {txn:?} was rejected, but there is a \
+                             COMMIT marker at {part}-{offset}"
+                        )
                     });
                 }
                 if let Some((decided, Outcome::Ok)) = known.ended
@@ -20,7 +23,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 {
                     findings.add(8, || {
                         format!(
-                            "transaction {txn:?} was acknowledged as {} and has the other marker at {part}-{offset}",
+                            "transaction {txn:?} was acknowledged as {}, but has the \
+                                 opposite marker at {part}-{offset}",
                             if decided { "committed" } else { "aborted" }
                         )
                     });

@@ -29,8 +29,9 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             (Outcome::Ok, None, at) if facts.may_be_cleaned(app, at, &facts.newest) => {}
             (Outcome::Ok, None, offset) if offset.map_or(start == 0, |offset| offset >= start) => {
                 findings.add(1, || {
-                    let at = offset.map_or_else(String::new, |offset| format!(" at {offset}"));
-                    format!("record {app} was acknowledged{at} and is not in the log")
+                    let at =
+                        offset.map_or_else(String::new, |offset| format!(" at offset {offset}"));
+                    format!("record {app} was acknowledged{at}, but is missing from the log")
                 });
             }
             (Outcome::Ok, Some(&(part, at)), Some(offset))
@@ -38,13 +39,14 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             {
                 findings.add(1, || {
                     format!(
-                        "record {app} was acknowledged at {}-{offset} and is at {part}-{at}",
+                        "record {app} was acknowledged at {}-{offset}, but is stored at \
+                             {part}-{at}",
                         known.part
                     )
                 });
             }
             (Outcome::Failed, Some(&(part, at)), _) => findings
-                .add(1, || format!("record {app} was refused and is in the log at {part}-{at}")),
+                .add(1, || format!("record {app} was rejected, but is in the log at {part}-{at}")),
             _ => {}
         }
     }
@@ -59,14 +61,14 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             let cleaned = facts.may_be_cleaned(*app, record.offset, &facts.newest);
             if record.outcome == Outcome::Ok && !visible.contains(app) && !gone && !cleaned {
                 findings.add(1, || {
-                    format!("transaction {txn} was committed, its record {app} is not visible")
+                    format!("transaction {txn} was committed, but its record {app} is not visible")
                 });
             }
         }
     }
 }
 
-/// What a reader was once given, acknowledged or not, stays where it was seen.
+/// Checks that every batch that was ever fetched, acknowledged or not, is still at the same offset.
 fn stays(facts: &Facts<'_>, findings: &mut Findings) {
     for (at_us, fetch) in facts.fetches().filter(|(_, fetch)| !fetch.is_final) {
         let Some(log) = facts.logs.get(&fetch.part).filter(|log| at_us <= log.read_us) else {
@@ -81,8 +83,12 @@ fn stays(facts: &Facts<'_>, findings: &mut Findings) {
             if known != Some(batch) {
                 findings.add(1, || {
                     format!(
-                        "a fetch of partition {} at {at_us} us showed the batch at {}, records {:?}; at the end there is {:?}",
-                        fetch.part, batch.base, batch.apps, known.map(|known| &known.apps)
+                        "a fetch of partition {} at {at_us} us returned the batch at offset \
+                             {} with records {:?}, but the final log has {:?} there",
+                        fetch.part,
+                        batch.base,
+                        batch.apps,
+                        known.map(|known| &known.apps)
                     )
                 });
             }
@@ -90,9 +96,9 @@ fn stays(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Of a compacted log: a batch that is there still is of the same producer, with its records where
-/// they were; no committed record is gone but what cleaning may take; no marker before what it
-/// decided.
+/// Checks a fetch against a compacted log. A remaining batch must have the same producer and record
+/// offsets, a committed record may be missing only if compaction may remove it, and a marker must
+/// not be removed before the records of its transaction.
 fn left_by_cleaning(
     facts: &Facts<'_>,
     log: &Log,
@@ -104,7 +110,10 @@ fn left_by_cleaning(
     for batch in fetch.batches.iter().filter(|batch| batch.base >= log.start) {
         if let Some(known) = log.batch_at(batch.base).filter(|known| !agree(known, batch)) {
             findings.add(1, || {
-                format!("a fetch of partition {part} at {at_us} us showed {batch:?}, of which {known:?} was left")
+                format!(
+                    "a fetch of partition {part} at {at_us} us returned {batch:?}, but the \
+                     final log has {known:?}, which is not a compacted form of it"
+                )
             });
         }
         if batch.kind.is_marker() {
@@ -116,7 +125,8 @@ fn left_by_cleaning(
             if let Some(span) = lacks {
                 findings.add(1, || {
                     format!(
-                        "partition {part}: the marker at {} is gone, what it decided at {} is not",
+                        "partition {part}: the marker at offset {} was removed, but its \
+                             transaction still has records at offset {}",
                         batch.base, span.first
                     )
                 });
@@ -130,24 +140,31 @@ fn left_by_cleaning(
             && !facts.may_be_cleaned(app, Some(offset), &facts.newest)
         {
             findings.add(1, || {
-                format!("read_committed showed record {app} at {part}-{offset} at {at_us} us, and cleaning took it")
+                format!(
+                    "a read_committed fetch returned record {app} at {part}-{offset} at {at_us} \
+                     us, but compaction removed it although it should have been retained"
+                )
             });
         }
     }
 }
 
-/// A loss of power takes nothing that a checkpoint had made durable, whatever is promised else.
+/// Checks that a power loss keeps everything that a checkpoint made durable, in every durability
+/// mode.
 fn checkpointed(facts: &Facts<'_>, findings: &mut Findings) {
     for entry in &facts.history.entries {
         if let Event::PowerLost { since_us, lost_us, keeps_durable: false } = entry.event {
             findings.add(1, || {
-                format!("power was lost at {lost_us} us, and what came from {since_us} us on is gone, some of it durable")
+                format!(
+                    "the power loss at {lost_us} us discarded all writes since {since_us} us, \
+                     including data that a checkpoint had made durable"
+                )
             });
         }
     }
 }
 
-/// Within one answer, batches follow each other without a hole, from where reading began.
+/// Checks that the batches in a Fetch response are contiguous from the fetch offset.
 fn holes(facts: &Facts<'_>, findings: &mut Findings) {
     for (at_us, fetch) in facts.fetches() {
         let mut next = fetch.from;
@@ -157,12 +174,13 @@ fn holes(facts: &Facts<'_>, findings: &mut Findings) {
             } else {
                 batch.base == next
             };
-            // Of a compacted log whole batches are gone.
+            // Compaction may remove entire batches.
             let fits = fits || (facts.compacted && next <= batch.base.max(batch.last));
             if !fits {
                 findings.add(1, || {
                     format!(
-                        "a fetch of partition {} from {} at {at_us} us expected offset {next} and got {} to {}",
+                        "a fetch of partition {} from offset {} at {at_us} us has a gap: \
+                             expected offset {next}, got offsets {} to {}",
                         fetch.part, fetch.from, batch.base, batch.last
                     )
                 });

@@ -1,4 +1,4 @@
-//! O9: epochs never go back, and a transaction has one outcome.
+//! O9: producer and coordinator epochs never decrease, and a transaction has one outcome.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use crate::history::BatchKind;
 struct Seen {
     epoch: i16,
     coordinator_epoch: i32,
-    /// The epoch of the last data.
+    /// The epoch of the last data batch.
     data_epoch: i16,
-    /// The last batch of the producer, when it was a marker: its epoch and kind. Only of a marker
-    /// with an epoch above the data's, since only then every transaction has an epoch of its own:
-    /// without, the next transaction may have a marker here and no data.
+    /// The epoch and kind of the producer's last batch, if it was a marker. Set only if the
+    /// marker's epoch is greater than the data's, because only then does every transaction have its
+    /// own epoch. Otherwise the next transaction may write a marker but no data to this partition.
     marker: Option<(i16, BatchKind)>,
 }
 
@@ -30,7 +30,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             if batch.epoch < seen.epoch {
                 findings.add(9, || {
                     format!(
-                        "partition {part} offset {}: producer {} goes back from epoch {} to {}",
+                        "partition {part} offset {}: the epoch of producer {} decreased \
+                             from {} to {}",
                         batch.base, batch.pid, seen.epoch, batch.epoch
                     )
                 });
@@ -44,13 +45,14 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             if batch.coordinator_epoch < seen.coordinator_epoch {
                 findings.add(9, || {
                     format!(
-                        "partition {part} offset {}: coordinator epoch goes back from {} to {}",
+                        "partition {part} offset {}: the coordinator epoch decreased from \
+                             {} to {}",
                         batch.base, seen.coordinator_epoch, batch.coordinator_epoch
                     )
                 });
             }
             seen.coordinator_epoch = seen.coordinator_epoch.max(batch.coordinator_epoch);
-            // Between them was data, perhaps, that was cleaned.
+            // On a compacted topic, data between the two markers may have been removed.
             if let Some((epoch, kind)) = seen.marker
                 && !facts.compacted
                 && epoch == batch.epoch
@@ -58,7 +60,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             {
                 findings.add(9, || {
                     format!(
-                        "partition {part} offset {}: producer {} epoch {epoch} gets a second, different marker",
+                        "partition {part} offset {}: producer {} epoch {epoch} has both a \
+                             COMMIT and an ABORT marker",
                         batch.base, batch.pid
                     )
                 });

@@ -1,4 +1,4 @@
-//! The history, indexed once for all oracles.
+//! An index over a history, built once and shared by all oracles.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::history::{
     Batch, BatchKind, Event, Fetch, History, Outcome, Part, Txn, deliver, is_tombstone, key_of,
 };
 
-/// What is known of a record.
+/// The recorded state of one record.
 #[derive(Clone, Debug)]
 pub(super) struct App {
     pub(super) part: Part,
@@ -19,18 +19,18 @@ pub(super) struct App {
     pub(super) offset: Option<i64>,
 }
 
-/// What is known of a transaction.
+/// The recorded state of one transaction.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TxnFacts {
     pub(super) id: Option<u32>,
-    /// Whether a commit was ever asked for, and when.
+    /// When the commit was requested, if it was.
     pub(super) commit_asked_us: Option<u64>,
-    /// How its end was answered: commit or abort, and the outcome.
+    /// The result of EndTxn: whether it was a commit, and the outcome.
     pub(super) ended: Option<(bool, Outcome)>,
     pub(super) apps: Vec<u64>,
 }
 
-/// A transaction as one partition's log shows it.
+/// The extent of a transaction in one partition's log.
 #[derive(Clone, Debug)]
 pub(super) struct Span {
     pub(super) pid: i64,
@@ -41,22 +41,22 @@ pub(super) struct Span {
     pub(super) batches: Vec<usize>,
 }
 
-/// One partition's log at the end.
+/// The final contents of one partition's log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
-    /// When its end was read.
+    /// The time of the last fetch of the final read.
     pub(super) read_us: u64,
     pub(super) start: i64,
     pub(super) end: i64,
     pub(super) batches: Vec<Batch>,
     /// Transactions, by first offset.
     pub(super) spans: Vec<Span>,
-    /// What read_committed shows of it: offset and application id.
+    /// The offset and application id of every record that is visible with read_committed.
     pub(super) visible: Vec<(i64, u64)>,
 }
 
 impl Log {
-    /// The batch that begins at an offset.
+    /// Returns the batch with the given base offset.
     pub(super) fn batch_at(&self, base: i64) -> Option<&Batch> {
         let found = self.batches.binary_search_by_key(&base, |known| known.base);
         found.ok().and_then(|at| self.batches.get(at))
@@ -70,24 +70,26 @@ pub struct Facts<'h> {
     pub(super) apps: BTreeMap<u64, App>,
     pub(super) txns: BTreeMap<Txn, TxnFacts>,
     pub(super) logs: BTreeMap<Part, Log>,
-    /// When each partition was known to end where, by acknowledgements.
+    /// For each partition, the time of each acknowledgement and the highest acknowledged end offset
+    /// up to then.
     acknowledged: BTreeMap<Part, Vec<(u64, i64)>>,
     first_sequences: BTreeMap<(i64, i16, Part), i32>,
-    /// Durable bytes were destroyed: the broker may only be silent about them.
+    /// Whether durable data was destroyed. The broker may omit that data but must not return wrong
+    /// data.
     pub(super) damaged: bool,
     records_rot: bool,
     checkpoints_lost: bool,
-    /// More than one broker answers.
+    /// Whether more than one broker served fetches.
     pub(super) several_brokers: bool,
-    /// Answers tell bounds that are older than their records.
+    /// Whether the offsets in a Fetch response may be older than its records.
     pub(super) bounds_first: bool,
-    /// The topic is compacted.
+    /// Whether the topic is compacted.
     pub(super) compacted: bool,
-    /// Tombstones of a compacted topic go within a world.
+    /// Whether tombstones may expire during the run.
     pub(super) tombstones_expire: bool,
     /// Tombstones that were sent, by partition and key.
     pub(super) tombstones: BTreeMap<(Part, u64), Vec<u64>>,
-    /// What read_committed shows of every key at the end.
+    /// The latest offset of each key that is visible with read_committed at the end.
     pub(super) newest: Newest,
 }
 
@@ -116,7 +118,7 @@ impl<'h> Facts<'h> {
             facts.learn(entry.at_us, &entry.event);
         }
         if facts.damaged {
-            // What was read at the end may end where the damage is: nothing is to be learnt of it.
+            // The final read may have stopped at the damage, so it proves nothing.
             facts.logs.clear();
         }
         for (&part, log) in &mut facts.logs {
@@ -128,7 +130,7 @@ impl<'h> Facts<'h> {
         facts
     }
 
-    /// The fetches, each with the time of its answer.
+    /// Returns the fetches, each with the time of its response.
     pub(super) fn fetches(&self) -> impl Iterator<Item = (u64, &'h Fetch)> {
         self.history.entries.iter().filter_map(|entry| match &entry.event {
             Event::Fetched(fetch) => Some((entry.at_us, &**fetch)),
@@ -136,26 +138,27 @@ impl<'h> Facts<'h> {
         })
     }
 
-    /// Where a partition ended at least, by what was acknowledged before a point of time.
+    /// Returns a lower bound for a partition's end offset, from the acknowledgements before
+    /// `before_us`.
     pub(super) fn ends_acknowledged(&self, part: Part, before_us: u64) -> i64 {
         let ends = self.acknowledged.get(&part).map_or(&[][..], Vec::as_slice);
         let at = ends.partition_point(|&(at_us, _)| at_us < before_us);
         at.checked_sub(1).map_or(0, |at| ends[at].1)
     }
 
-    /// The sequence of the first batch that was sent as a producer to a partition.
+    /// Returns the sequence of the first batch that a producer sent to a partition in an epoch.
     pub(super) fn first_sequence(&self, pid: i64, epoch: i16, part: Part) -> i32 {
         self.first_sequences.get(&(pid, epoch, part)).copied().unwrap_or(0)
     }
 
-    /// Whether a log may have been cut before its end: without a checkpoint, and without a snapshot
-    /// that says otherwise, rot in its last segment looks like a torn end
+    /// Returns whether recovery may have truncated a log. Without a checkpoint or a snapshot that
+    /// proves otherwise, corruption in the last segment is indistinguishable from a torn write
     /// (`docs/manual/known-limits.md`).
     pub(super) const fn may_be_cut(&self) -> bool {
         self.records_rot && self.checkpoints_lost
     }
 
-    /// Whether the log at the end of every partition was read.
+    /// Returns whether the final logs are available.
     pub(super) fn has_logs(&self) -> bool {
         !self.logs.is_empty()
     }
@@ -219,7 +222,8 @@ impl<'h> Facts<'h> {
             log.start = fetch.log_start;
             log.end = log.end.max(fetch.high_watermark);
             if log.batches.last().is_some_and(|known| known.last + 1 < fetch.from) {
-                // Deleted under the reader, who began again where the log begins now.
+                // Records were deleted during the read, and the consumer restarted at the new log
+                // start offset.
                 log.batches.clear();
             }
             let known = log.batches.last().map_or(i64::MIN, |batch| batch.last);
@@ -228,14 +232,16 @@ impl<'h> Facts<'h> {
     }
 }
 
-/// The transactions of a log: from a producer's first transactional batch to its next marker.
+/// Returns the transactions in a log. Each extends from a producer's first transactional batch to
+/// its next marker.
 fn spans(batches: &[Batch]) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     let mut open: BTreeMap<i64, usize> = BTreeMap::new();
     for (index, batch) in batches.iter().enumerate() {
         match batch.kind {
             BatchKind::Plain => {}
-            // Emptied by cleaning: it may be of an aborted transaction whose marker is gone.
+            // Compaction emptied this batch. It may belong to an aborted transaction whose marker
+            // was removed.
             BatchKind::Transactional if batch.apps.is_empty() => {}
             BatchKind::Transactional => {
                 let at = *open.entry(batch.pid).or_insert_with(|| {

@@ -1,4 +1,4 @@
-//! O10: after a fence was acknowledged, nothing that the fenced owner sends is taken.
+//! O10: once a new epoch is acknowledged, no later write from the fenced producer is accepted.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
         if let Some((at, epoch)) = fence {
             findings.add(10, || {
                 format!(
-                    "record {app} of producer {} epoch {} was sent at {} us and taken, epoch {epoch} was given out at {at} us",
+                    "record {app} from producer {} epoch {} was sent at {} us and accepted, \
+                         but epoch {epoch} had fenced that producer at {at} us",
                     known.pid, known.epoch, known.sent_us
                 )
             });

@@ -1,4 +1,4 @@
-//! O11: a group's offsets are those that were committed, and no others.
+//! O11: a group's offsets are exactly those that were committed.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ struct Commit {
 }
 
 pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    // In the order of asking.
+    // In request order.
     let mut commits: BTreeMap<(u16, Part), Vec<Commit>> = BTreeMap::new();
     let mut txn_ends: BTreeMap<Txn, u64> = BTreeMap::new();
     for entry in &facts.history.entries {
@@ -57,7 +57,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// What is seen was committed by somebody, and not in a transaction that was not.
+/// Checks that a fetched offset was committed by some client and, if transactional, that its
+/// transaction committed.
 fn seen(
     facts: &Facts<'_>,
     commits: &[Commit],
@@ -71,20 +72,27 @@ fn seen(
     }
     let mut those = commits.iter().filter(|commit| commit.offset == offset).peekable();
     let Some(&&first) = those.peek() else {
-        return findings.add(11, || format!("{}: nobody committed offset {offset}", name()));
+        return findings.add(11, || {
+            format!("{}: offset {offset} was returned, but no client committed it", name())
+        });
     };
     if those.any(|commit| may_be_there(facts, commit, at_us)) {
         return;
     }
     findings.add(11, || match (first.outcome, first.txn) {
-        (Outcome::Failed, _) => format!("{}: offset {offset} was refused and is there", name()),
+        (Outcome::Failed, _) => {
+            format!("{}: offset {offset} was returned, but its commit was rejected", name())
+        }
         (_, txn) => {
-            format!("{}: offset {offset} of transaction {txn:?}, not committed, is there", name())
+            format!(
+                "{}: offset {offset} was returned, but its transaction {txn:?} had not committed",
+                name()
+            )
         }
     });
 }
 
-/// Whether a reader may have been told of this commit at that time.
+/// Returns whether this commit may have been visible at `at_us`.
 fn may_be_there(facts: &Facts<'_>, commit: &Commit, at_us: u64) -> bool {
     let txn = commit.txn.and_then(|txn| facts.txns.get(&txn));
     let decided = txn.is_none_or(|txn| {
@@ -94,7 +102,7 @@ fn may_be_there(facts: &Facts<'_>, commit: &Commit, at_us: u64) -> bool {
     commit.outcome != Outcome::Failed && decided
 }
 
-/// At the end the offset is not older than the newest one whose commit was acknowledged.
+/// Checks that the final offset is not older than the latest acknowledged commit.
 fn lost(
     facts: &Facts<'_>,
     commits: &[Commit],
@@ -108,7 +116,7 @@ fn lost(
         None => commit.ended_us,
         Some(txn) => txn_ends.get(&txn).copied().unwrap_or(u64::MAX),
     };
-    // When the last one that explains what is seen was over.
+    // The end time of the last commit that could have written the fetched offset.
     let those = commits.iter().filter(|commit| commit.offset == offset);
     let those = those.filter(|commit| may_be_there(facts, commit, u64::MAX));
     let seen_ended = those.map(end_of).max().unwrap_or(0);
@@ -116,11 +124,16 @@ fn lost(
         let committed = commit.txn.is_none_or(|txn| {
             facts.txns.get(&txn).and_then(|known| known.ended) == Some((true, Outcome::Ok))
         });
-        // The one seen must have ended before this one was even asked for, or they raced.
+        // The commit of the fetched offset must have ended before this one started. Otherwise they
+        // were concurrent.
         let is_newer = end_of(commit) < asked_us && seen_ended < commit.asked_us;
         if commit.outcome == Outcome::Ok && committed && is_newer {
             return findings.add(11, || {
-                format!("{}: offset {} was committed, {offset} is there", name(), commit.offset)
+                format!(
+                    "{}: expected the last committed offset {}, got {offset}",
+                    name(),
+                    commit.offset
+                )
             });
         }
     }

@@ -1,7 +1,9 @@
-//! O9, of leaders: their epochs ascend in a log, and where one ended is where the next began.
+//! O9 for leaders: leader epochs never decrease within a log, and each epoch ends where the next
+//! begins.
 //!
-//! A consumer that was away asks where the epoch of what it read last ended. An answer below says
-//! that records it has seen are gone, one above that records of another log are these.
+//! A consumer that reconnects requests the end offset of the last epoch that it read. If the result
+//! is too low, the consumer concludes that records it has read were truncated. If it is too high,
+//! the consumer misses a divergence.
 
 use super::facts::Log;
 use super::{Facts, Findings};
@@ -13,7 +15,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
         for (before, after) in pairs.filter(|(a, b)| b.leader_epoch < a.leader_epoch) {
             findings.add(9, || {
                 format!(
-                    "partition {part}: batch {} of leader epoch {} stands behind one of {}",
+                    "partition {part}: the batch at offset {} has leader epoch {}, but \
+                         follows a batch with leader epoch {}",
                     after.base, after.leader_epoch, before.leader_epoch
                 )
             });
@@ -42,14 +45,16 @@ fn ended(
     if last.leader_epoch != asked {
         return;
     }
-    // The first records of the next epoch may be cleaned. The newest epoch may have got more since
-    // the log was read: a marker that an operator sent.
+    // Compaction may have removed the first records of the next epoch. The latest epoch may have
+    // grown since the final read, through a marker that an operator sent.
     let next = log.batches.get(behind).map_or(i64::MAX, |batch| batch.base);
-    // An epoch that is not in the log any more ended where the log begins.
+    // An epoch that is no longer in the log ends at the log start offset.
     if epoch != asked || end <= last.last || end > next.max(log_start) {
         findings.add(9, || {
             format!(
-                "partition {part}: leader epoch {asked} is said to end at {end} of {epoch}, and its last record is {} and the next epoch's first {next}",
+                "partition {part}: OffsetForLeaderEpoch for epoch {asked} returned end \
+                     offset {end} and epoch {epoch}, but the epoch's last record is at offset {} \
+                     and the next epoch starts at {next}",
                 last.last
             )
         });

@@ -1,4 +1,4 @@
-//! O14: once faults stop, everything open ends and everyone works again.
+//! O14: after faults stop, all open transactions end and all clients make progress.
 
 use super::{Facts, Findings};
 use crate::history::Event;
@@ -16,7 +16,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
         if let Some(span) = log.spans.iter().find(|span| span.marker.is_none()) {
             findings.add(14, || {
                 format!(
-                    "partition {part}: the transaction of producer {} from offset {} is open at the end",
+                    "partition {part}: the transaction of producer {} starting at offset {} \
+                         is still open at the end of the run",
                     span.pid, span.first
                 )
             });

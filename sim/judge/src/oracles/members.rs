@@ -1,5 +1,5 @@
-//! O11, of groups with members: a partition has one owner in a generation, what the group has
-//! committed never goes back, and each record it consumed was made into one record.
+//! O11 for groups with members: a partition has one owner per generation, committed offsets never
+//! decrease, and each consumed record produces exactly one output record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
     once(facts, findings);
 }
 
-/// Of groups with members of the classic protocol only: one owner for a partition of a generation,
-/// and no generation after a later one; those of a group that changes its protocol begin anew, and
-/// [`super::ownership`] judges it. Gives back the groups that have members.
+/// Checks groups that use only the classic protocol: a partition has one owner per generation, and
+/// generations never decrease. A group that changes protocol restarts its generations, so
+/// [`super::ownership`] checks it instead. Returns all groups that have members.
 fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
     let entries = &facts.history.entries;
     let consumers: BTreeSet<u16> =
@@ -35,7 +35,10 @@ fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
             let first = *owned.entry((*group, *generation, *part)).or_insert(*owner);
             if first != *owner {
                 findings.add(11, || {
-                    format!("group {group} generation {generation}: partition {part} belongs to members {first} and {owner}")
+                    format!(
+                        "group {group} generation {generation}: partition {part} is assigned to \
+                         both member {first} and member {owner}"
+                    )
                 });
             }
         }
@@ -44,7 +47,10 @@ fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
         let highest = known.checked_sub(1).map_or(0, |at| before[at].1);
         if *generation < highest {
             findings.add(11, || {
-                format!("group {group}: generation {generation} was given out after {highest}")
+                format!(
+                    "group {group}: generation {generation} was returned after generation \
+                     {highest}"
+                )
             });
         }
         let highest = before.last().map_or(0, |&(_, one)| one);
@@ -53,7 +59,7 @@ fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
     seen.into_keys().chain(consumers).collect()
 }
 
-/// The group in which a member of the consumer protocol speaks.
+/// Returns the group if the event comes from a member that uses the consumer protocol.
 const fn consumers_of(event: &Event) -> Option<u16> {
     match event {
         &Event::LetGo { group, protocol: GroupProtocol::Consumer, .. } => Some(group),
@@ -61,7 +67,7 @@ const fn consumers_of(event: &Event) -> Option<u16> {
     }
 }
 
-/// What a group with members has committed never goes back.
+/// Checks that the committed offsets of a group with members never decrease.
 fn positions(facts: &Facts<'_>, groups: &BTreeSet<u16>, findings: &mut Findings) {
     let mut seen: BTreeMap<(u16, Part), Vec<(u64, i64)>> = BTreeMap::new();
     for entry in &facts.history.entries {
@@ -74,7 +80,11 @@ fn positions(facts: &Facts<'_>, groups: &BTreeSet<u16>, findings: &mut Findings)
         let highest = known.checked_sub(1).map_or(-1, |at| before[at].1);
         if offset < highest {
             findings.add(11, || {
-                format!("group {group} partition {part}: the offset went back from {highest} to {offset} at {} us", entry.at_us)
+                format!(
+                    "group {group} partition {part}: the committed offset decreased from \
+                     {highest} to {offset} at {} us",
+                    entry.at_us
+                )
             });
         }
         let highest = before.last().map_or(-1, |&(_, one)| one);
@@ -82,8 +92,8 @@ fn positions(facts: &Facts<'_>, groups: &BTreeSet<u16>, findings: &mut Findings)
     }
 }
 
-/// At the end: a record below the group's offset was made into one visible record, one at or
-/// above it into none, and one that is not visible itself into none.
+/// Checks the final state: a record below the group's offset has exactly one visible output record.
+/// A record at or above that offset, or one that is not visible itself, has none.
 fn once(facts: &Facts<'_>, findings: &mut Findings) {
     if !facts.has_logs() {
         return;
@@ -94,7 +104,7 @@ fn once(facts: &Facts<'_>, findings: &mut Findings) {
         .flat_map(|(&part, log)| log.visible.iter().map(move |&(at, app)| (app, (part, at))))
         .collect();
     let mut made: BTreeMap<u16, BTreeMap<u64, Vec<u64>>> = BTreeMap::new();
-    // Those of which what was made may have been visible, before it was cleaned away.
+    // Input records whose output may have been visible before compaction removed it.
     let mut cleaned: BTreeSet<(u16, u64)> = BTreeSet::new();
     let mut ends: BTreeMap<(u16, Part), i64> = BTreeMap::new();
     for entry in &facts.history.entries {
@@ -116,7 +126,10 @@ fn once(facts: &Facts<'_>, findings: &mut Findings) {
         for (from, apps) in made {
             if apps.len() > 1 {
                 findings.add(2, || {
-                    format!("group {group}: record {from} was made into {apps:?}, all visible")
+                    format!(
+                        "group {group}: input record {from} has the visible output records \
+                         {apps:?}, expected at most one"
+                    )
                 });
             }
             let Some(part) = facts.apps.get(from).map(|known| known.part) else { continue };
@@ -124,7 +137,10 @@ fn once(facts: &Facts<'_>, findings: &mut Findings) {
             let gone = log.start > 0 || facts.may_be_cleaned(*from, None, &facts.newest);
             if !gone && !apps.is_empty() && !shown.contains_key(from) {
                 findings.add(4, || {
-                    format!("group {group}: record {from}, not visible, was made into {apps:?}")
+                    format!(
+                        "group {group}: input record {from} is not visible, but has the visible \
+                         output records {apps:?}"
+                    )
                 });
             }
         }
@@ -132,9 +148,10 @@ fn once(facts: &Facts<'_>, findings: &mut Findings) {
             let none = Vec::new();
             for &(at, app) in facts.logs.get(&part).map_or(&none, |log| &log.visible) {
                 let count = made.get(&app).map_or(0, Vec::len);
-                // It may have been cleaned away when the group read there: each of several brokers
-                // cleans what it leads by itself, and the next one not yet; a crash undoes what no
-                // checkpoint knew.
+                // The record may have been compacted away when the group read that offset, and be
+                // back now. Each broker in a cluster compacts the logs that it leads independently,
+                // so the next leader may still have it, and a crash undoes a compaction that no
+                // checkpoint recorded.
                 let unseen = facts.may_be_cleaned(app, Some(at), &facts.newest);
                 let fits = if at < end {
                     count > 0 || unseen || cleaned.contains(&(*group, app))
@@ -143,7 +160,11 @@ fn once(facts: &Facts<'_>, findings: &mut Findings) {
                 };
                 if !fits {
                     findings.add(11, || {
-                        format!("group {group}: record {app} at {part}-{at} was made into {count} records, the group's offset is {end}")
+                        format!(
+                            "group {group}: input record {app} at {part}-{at} has {count} \
+                             output records, expected one below the committed offset {end} and \
+                             none from there on"
+                        )
                     });
                 }
             }

@@ -1,35 +1,36 @@
-//! The judges: each reads a history and says what no exactly-once broker may do.
+//! The oracles. Each checks a history against one guarantee of an exactly-once broker.
 //!
-//! Where a broker without durability lost power they judge the history without what that took back
-//! ([`History::without_losses`]).
+//! If a broker without a durability guarantee lost power, they check the history without the
+//! invalidated events ([`History::without_losses`]).
 //!
-//! A compacted topic may lose what cleaning may take: see `cleaning`.
+//! A compacted topic may lack the records that compaction is allowed to remove: see `compaction`.
 //!
-//! They judge what clients saw and what the log holds at the end, never the broker's memory, and
-//! depend on nothing but [`crate::history`]. Names and numbers as in docs and reports:
+//! The oracles use only what clients observed and the final contents of the logs, never the
+//! broker's internal state, and depend only on [`crate::history`]. Documentation and reports use
+//! these numbers:
 //!
-//! | oracle | says |
-//! | --- | --- |
-//! | O1 | no acknowledged record is lost, none has a hole before it |
-//! | O2 | nothing appears twice |
-//! | O3 | order per producer and partition is the order of sending |
-//! | O4 | read_committed shows no open and no aborted record |
-//! | O5 | a transaction is visible in all its partitions or in none |
-//! | O6 | LSO is the first open offset or the high watermark, and never goes back |
-//! | O7 | the aborted list names what it must and hides nothing else |
-//! | O8 | a decision that was acknowledged never flips |
-//! | O9 | epochs of producers, coordinators and leaders never go back; one outcome per transaction |
-//! | O10 | after a fence was acknowledged nothing of an older epoch is taken |
-//! | O11 | a group's offsets commit exactly with their transaction, each record it consumed counts once, a partition is with one member |
-//! | O12 | a node that starts from what is durable serves all that anybody was told of |
-//! | O13 | every answer is one that a sequential coordinator could have given, and nobody who keeps to the rules is refused |
-//! | O14 | once faults stop, everything open ends and everyone works again |
-//! | O15 | a transaction of two phases is there if and only if the database outside decided so |
-//! | O16 | what an answer leaves in a file is there: whole batches |
-//! | O17 | what is in the data directory and not the broker's stays as it is |
-//! | O18 | what a broker writes for itself fits into its own logs |
-//! | O19 | nobody reads or writes what they may not, and who may is not refused |
-//! | O20 | who is alone with their topics, groups and transactional ids gets the one right answer |
+//! | oracle | name | guarantee |
+//! | --- | --- | --- |
+//! | O1 | durability | no acknowledged record is lost or preceded by an offset gap |
+//! | O2 | duplicates | no record appears twice |
+//! | O3 | ordering | a producer's records appear in each partition in send order |
+//! | O4 | isolation | read_committed returns no record of an open or aborted transaction |
+//! | O5 | atomicity | a transaction is visible in all its partitions or in none |
+//! | O6 | last stable offset | the LSO is the first offset of the oldest open transaction or the high watermark, and never decreases |
+//! | O7 | aborted transactions | a Fetch response lists every relevant aborted transaction and hides no other record |
+//! | O8 | stable decisions | an acknowledged commit or abort is never reversed |
+//! | O9 | epochs | producer, coordinator and leader epochs never decrease, and a transaction has one outcome |
+//! | O10 | fencing | once a new epoch is acknowledged, no write from an older epoch is accepted |
+//! | O11 | groups | offsets commit atomically with their transaction, each consumed record is processed once, and a partition has one owner |
+//! | O12 | recovery | a node started from only the durable data serves everything that was acknowledged or fetched |
+//! | O13 | coordinator linearizability | a sequential coordinator could have returned every response, and a correct producer is not rejected |
+//! | O14 | liveness | after faults stop, all open transactions end and all clients make progress |
+//! | O15 | two-phase commit | a transaction is visible if and only if the external database committed it |
+//! | O16 | file regions | a file region in a response contains complete batches |
+//! | O17 | unknown files | the broker does not change files in its data directory that are not its own |
+//! | O18 | internal records | the broker's internal records fit the size limits of its logs |
+//! | O19 | authorization | a read or write is served if and only if the ACLs allow it |
+//! | O20 | conformance | a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses |
 
 mod alone;
 mod cleaning;
@@ -63,17 +64,17 @@ use core::fmt;
 pub use self::facts::Facts;
 use crate::history::History;
 
-/// A broken promise.
+/// A violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The oracle's number: 5 for O5.
     pub oracle: u8,
-    /// What was seen, in words.
+    /// A description of what was observed.
     pub what: String,
 }
 
 impl Violation {
-    /// Whether it says that something did not happen, rather than that something wrong did.
+    /// Returns whether this is a liveness violation rather than a safety violation.
     #[must_use]
     pub const fn is_liveness(&self) -> bool {
         self.oracle == 14
@@ -86,12 +87,12 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Where oracles put what they find.
+/// Collects the violations that the oracles report.
 #[derive(Debug, Default)]
 pub(crate) struct Findings(Vec<Violation>);
 
 impl Findings {
-    /// Adds a finding; of one oracle the first few are enough.
+    /// Adds a violation. Only the first three of each oracle are kept.
     fn add(&mut self, oracle: u8, what: impl FnOnce() -> String) {
         if self.0.iter().filter(|found| found.oracle == oracle).count() < 3 {
             self.0.push(Violation { oracle, what: what() });
@@ -99,7 +100,7 @@ impl Findings {
     }
 }
 
-/// Judges a history by all oracles; empty when nothing is wrong.
+/// Checks a history with all oracles and returns the violations, if any.
 #[must_use]
 pub fn judge(history: &History) -> Vec<Violation> {
     let without_losses = history.without_losses();

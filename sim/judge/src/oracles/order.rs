@@ -1,12 +1,12 @@
-//! O3: what one producer sent to one partition is there in the order it was sent, without a hole.
+//! O3: a producer's records appear in each partition in send order, without gaps.
 
 use std::collections::BTreeMap;
 
 use super::{Facts, Findings};
 
-/// Some worlds forget a producer that was silent for so long, in microseconds, and then take any
-/// sequence of it for the first: also the second of several in flight, when the first one's write
-/// failed. So does Apache Kafka.
+/// The idle time, in microseconds, after which some worlds expire a producer. The broker then
+/// accepts any sequence as the first, including the second of several in-flight batches if writing
+/// the first failed. Apache Kafka does the same.
 const SILENCE_US: u64 = 16_000_000;
 
 pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
@@ -18,11 +18,12 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 continue;
             }
             let key = (batch.pid, batch.epoch);
-            // A log whose start moved may have lost the first ones.
+            // If the log start offset advanced, the first batches may have been deleted.
             let expected = match next.get(&key) {
                 Some(&expected) => expected,
                 None if log.start > 0 || facts.compacted => batch.sequence,
-                // The end of the sequences is far: some begin near it, in a log that takes that.
+                // Some producers start near the maximum sequence to test wraparound, if the log
+                // accepts that.
                 None => facts.first_sequence(batch.pid, batch.epoch, *part),
             };
             let ahead = batch.sequence.wrapping_sub(expected) & i32::MAX;
@@ -31,13 +32,14 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             let before_us = sent_us.and_then(|sent_us| sent.insert(batch.pid, sent_us));
             let silent_us =
                 sent_us.zip(before_us).map_or(0, |(now, then)| now.saturating_sub(then));
-            // Of a compacted log aborted batches are gone; those that are left are in order.
+            // Compaction removes aborted batches. The remaining ones are still in order.
             let may_lack = facts.compacted || silent_us > SILENCE_US;
             let fits = ahead == 0 || (may_lack && ahead < i32::MAX / 2);
             if !fits {
                 findings.add(3, || {
                     format!(
-                        "partition {part} offset {}: producer {} epoch {} has sequence {} where {expected} was next",
+                        "partition {part} offset {}: producer {} epoch {} has sequence {}, \
+                             expected {expected}",
                         batch.base, batch.pid, batch.epoch, batch.sequence
                     )
                 });

@@ -1,27 +1,28 @@
-//! O11, by what the coordinator told members, of either protocol: nobody is given a partition that
-//! another member certainly has, nobody else commits for it, and member epochs do not go back.
+//! O11, based on the coordinator's responses in either group protocol: a partition that one member
+//! definitely owns is not assigned to another, no other member commits offsets for it, and member
+//! epochs never decrease.
 //!
-//! A member *certainly* has a partition from the answer that says so until it begins to say that it
-//! let go, or until the coordinator may have given up on it. Epochs alone prove nothing: those of a
-//! group begin anew when it was empty and changes its protocol. Neither has it for certain what
-//! another client may take over under the same instance id: one of the classic protocol sends its
-//! JoinGroup until it is answered, and replaces whoever is there (KIP-345).
+//! A member *definitely* owns a partition from the response that assigns it until the member starts
+//! to release it, or until the coordinator may have timed the member out. Epochs alone prove
+//! nothing, because they restart when an empty group changes protocol. Ownership is also not
+//! definite while another client may take over the same instance id: a classic member retries
+//! JoinGroup until it gets a response, and replaces the current member (KIP-345).
 
 use std::collections::BTreeMap;
 
 use super::{Facts, Findings};
 use crate::history::{ClientId, Event, GroupProtocol, Outcome, Part};
 
-/// What a member was last told.
+/// The last assignment that a member received.
 struct Hold {
     client: ClientId,
     epoch: i32,
     until_us: u64,
-    /// Since which answer it has had each partition.
+    /// The time since which the member has owned each partition.
     since: Since,
 }
 
-/// A commit that has not ended.
+/// An offset commit in flight.
 struct Commit {
     client: ClientId,
     group: u16,
@@ -31,13 +32,14 @@ struct Commit {
     asked_us: u64,
 }
 
-/// When each partition was first told of.
+/// The time of the response that first assigned each partition.
 type Since = BTreeMap<Part, u64>;
 
-/// By group and member.
+/// Assignments by group and member.
 type Holds = BTreeMap<(u16, u32), Hold>;
 
-/// Who last asked to be the member in the classic protocol, until it holds something.
+/// The client that last tried to join as each member with the classic protocol, until it receives
+/// an assignment.
 type Joining = BTreeMap<(u16, u32), ClientId>;
 
 pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
@@ -64,7 +66,11 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                     let time = (asked_us, entry.at_us);
                     if let Some(other) = certain_owner(&holds, (group, *part), owner, time) {
                         findings.add(11, || {
-                            format!("group {group}: partition {part} was given to member {owner} while member {other} had it, at {} us", entry.at_us)
+                            format!(
+                                "group {group}: partition {part} was assigned to member {owner} \
+                                 at {} us, while member {other} still owned it",
+                                entry.at_us
+                            )
                         });
                     }
                 }
@@ -72,7 +78,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 if let Some(before) = before.as_ref().filter(|before| before.epoch > epoch) {
                     findings.add(11, || {
                         format!(
-                            "group {group}: member {owner} went back from epoch {} to {epoch}",
+                            "group {group}: the epoch of member {owner} decreased from {} \
+                                 to {epoch}",
                             before.epoch
                         )
                     });
@@ -100,7 +107,11 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 let other = certain_owner(&holds, (group, part), commit.owner, time);
                 if let Some(other) = other.filter(|_| outcome == Outcome::Ok) {
                     findings.add(11, || {
-                        format!("group {group}: member {} committed offset {offset} of partition {part} while member {other} had it", commit.owner)
+                        format!(
+                            "group {group}: member {} committed offset {offset} for partition \
+                             {part}, while member {other} owned it",
+                            commit.owner
+                        )
                     });
                 }
             }
@@ -109,13 +120,14 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// What it had goes on, what it has not had begins now.
+/// Returns the ownership start times. Retained partitions keep theirs, and new partitions start at
+/// `now_us`.
 fn since_when(before: Option<&Hold>, parts: &[Part], now_us: u64) -> Since {
     let known = |part| before.and_then(|before| before.since.get(part)).copied();
     parts.iter().map(|part| (*part, known(part).unwrap_or(now_us))).collect()
 }
 
-/// A member other than `owner` that has had the partition for all of that time.
+/// Returns a member other than `owner` that owned the partition for the entire interval.
 fn certain_owner(
     holds: &Holds,
     (group, part): (u16, Part),

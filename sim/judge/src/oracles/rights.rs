@@ -1,23 +1,23 @@
-//! O19: nobody reads or writes what they may not, and who may is not refused, also while rights
-//! change and after a restart.
+//! O19: a read or write is served if and only if the ACLs allow it, also while ACLs change and
+//! after a restart.
 //!
-//! A right is certain from the answer to its change until the next change is asked for.
+//! A permission is definite from the response to one ACL change until the next change is requested.
 
 use std::collections::BTreeMap;
 
 use super::{Facts, Findings};
 use crate::history::{Event, Outcome};
 
-/// What is known of the guest's right to read, or to write.
+/// The known state of the restricted client's read or write permission.
 #[derive(Clone, Copy, Debug)]
 struct Right {
-    /// `None` while it may be either.
+    /// `None` while the state is unknown.
     is_granted: Option<bool>,
     since_us: u64,
 }
 
 pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    // Nobody begins with a right.
+    // The client starts without permissions.
     let mut rights = [Right { is_granted: Some(false), since_us: 0 }; 2];
     let mut guest = None;
     let mut sent: BTreeMap<u64, u64> = BTreeMap::new();
@@ -34,9 +34,18 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 let right = rights[usize::from(write)];
                 let verb = if write { "write" } else { "read" };
                 if right.since_us <= asked_us && right.is_granted == Some(refused) {
-                    let told = if refused { "was refused with" } else { "was served without" };
+                    let told = if refused {
+                        "was denied although the permission was granted"
+                    } else {
+                        "was served although the permission was not granted"
+                    };
                     let since_us = right.since_us;
-                    findings.add(19, || format!("a {verb} {told} the right to it, as it is since {since_us} us, at {} us", entry.at_us));
+                    findings.add(19, || {
+                        format!(
+                            "a {verb} {told} (unchanged since {since_us} us), at {} us",
+                            entry.at_us
+                        )
+                    });
                 }
             }
             Event::Fetched(ref fetched) if guest == Some(entry.client) => {
@@ -44,7 +53,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 let apps = fetched.batches.iter().flat_map(|batch| &batch.apps);
                 let later = apps.filter(|app| sent.get(app).is_some_and(|at| *at > right.since_us));
                 if right.is_granted == Some(false) && later.count() > 0 {
-                    findings.add(19, || format!("records of after {} us were read, when the right to them was gone, at {} us", right.since_us, entry.at_us));
+                    findings.add(19, || format!("the read permission has been revoked since {} us, but a fetch at {} us \
+                         returned records that were sent after that", right.since_us, entry.at_us));
                 }
             }
             _ => {}

@@ -1,4 +1,5 @@
-//! O12: a node that starts from what is durable serves everything that anybody was told of.
+//! O12: a node started from only the durable data serves everything that was acknowledged or
+//! fetched.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +34,12 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 for (base, batch) in differs {
                     findings.add(12, || {
                         format!(
-                            "at {} us a recovery of partition {part} has no batch {base} of records {:?}, which a reader had seen; it has {:?}",
-                            entry.at_us, batch.apps, there.get(base).map(|known| &known.apps)
+                            "at {} us the recovered log of partition {part} lacks the batch \
+                                 at offset {base}: a consumer had fetched records {:?}, but \
+                                 recovery found {:?}",
+                            entry.at_us,
+                            batch.apps,
+                            there.get(base).map(|known| &known.apps)
                         )
                     });
                 }
@@ -46,14 +51,16 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 for (&offset, &app) in lost {
                     findings.add(12, || {
                         format!(
-                            "at {} us a recovery of partition {part} has {:?} at {offset}, where record {app} was acknowledged",
-                            entry.at_us, record(&there, offset)
+                            "at {} us the recovered log of partition {part} has {:?} at \
+                                 offset {offset}, expected the acknowledged record {app}",
+                            entry.at_us,
+                            record(&there, offset)
                         )
                     });
                 }
             }
             Event::Unrecovered { reason } => {
-                findings.add(12, || format!("at {} us a recovery failed: {reason}", entry.at_us));
+                findings.add(12, || format!("at {} us recovery failed: {reason}", entry.at_us));
             }
             _ => {}
         }
@@ -65,7 +72,8 @@ fn record(batches: &BTreeMap<i64, &Batch>, offset: i64) -> Option<u64> {
     batch.records().find_map(|(at, app)| (at == offset).then_some(app))
 }
 
-/// Whether what is there of a batch that a reader saw may be: all of it, but for what was cleaned.
+/// Returns whether a fetched batch was recovered in full, except for records that compaction may
+/// have removed.
 fn is_left(facts: &Facts<'_>, batch: &Batch, there: Option<&&Batch>, newest: &Newest) -> bool {
     if !facts.compacted || there == Some(&batch) {
         return there == Some(&batch);

@@ -1,4 +1,4 @@
-//! Every oracle can be satisfied, and every oracle can speak.
+//! Tests that every oracle accepts a correct history and reports an incorrect one.
 
 use super::*;
 use crate::history::{
@@ -41,7 +41,7 @@ fn marker(base: i64, pid: i64, epoch: i16, commit: bool) -> Batch {
     }
 }
 
-/// A history in the making.
+/// A builder for test histories.
 struct Story {
     history: History,
     at_us: u64,
@@ -86,7 +86,7 @@ impl Story {
         })
     }
 
-    /// The reading at the end of one partition, as a correct broker would answer.
+    /// Adds the final read of one partition, with the responses of a correct broker.
     fn read(self, part: u16, log: &[Batch], aborted: &[(i64, i64)]) -> Self {
         let end = log.last().map_or(0, |batch| batch.last + 1);
         let fetch = |committed: bool| Fetch {
@@ -123,11 +123,15 @@ impl Story {
 
     #[track_caller]
     fn speaks(&self, oracle: u8) {
-        assert!(self.spoken().contains(&oracle), "O{oracle} is not in {:?}", judge(&self.history));
+        assert!(
+            self.spoken().contains(&oracle),
+            "expected a violation of O{oracle}, got {:?}",
+            judge(&self.history)
+        );
     }
 }
 
-/// One transaction over two partitions, committed, as it should be.
+/// Returns a history with one committed transaction that spans two partitions.
 fn good() -> Story {
     Story::new()
         .then(Event::Begun { txn: 1, id: 1 })
@@ -139,7 +143,7 @@ fn good() -> Story {
 }
 
 #[test]
-fn a_committed_transaction_in_two_partitions_is_fine() {
+fn committed_transaction_in_two_partitions_passes() {
     good()
         .read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)], &[])
         .read(1, &[data(0, 7, 0, 0, &[2]), marker(1, 7, 1, true)], &[])
@@ -147,7 +151,7 @@ fn a_committed_transaction_in_two_partitions_is_fine() {
 }
 
 #[test]
-fn an_aborted_transaction_that_is_hidden_is_fine() {
+fn hidden_aborted_transaction_passes() {
     Story::new()
         .sent(1, 0, Some(1), (7, 0))
         .acked(1, 0)
@@ -157,12 +161,12 @@ fn an_aborted_transaction_that_is_hidden_is_fine() {
 }
 
 #[test]
-fn o1_speaks_when_an_acknowledged_record_is_gone() {
+fn o1_reports_lost_acknowledged_record() {
     Story::new().sent(1, 0, None, (7, 0)).acked(1, 0).read(0, &[], &[]).speaks(1);
 }
 
 #[test]
-fn o1_speaks_when_a_committed_record_is_not_visible() {
+fn o1_reports_invisible_committed_record() {
     good()
         .read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)], &[])
         .read(1, &[], &[])
@@ -170,7 +174,7 @@ fn o1_speaks_when_a_committed_record_is_not_visible() {
 }
 
 #[test]
-fn o1_speaks_at_a_hole_in_a_fetch() {
+fn o1_reports_offset_gap_in_fetch() {
     Story::new()
         .sent(1, 0, None, (7, 0))
         .sent(2, 0, None, (7, 0))
@@ -179,7 +183,7 @@ fn o1_speaks_at_a_hole_in_a_fetch() {
 }
 
 #[test]
-fn o1_speaks_when_what_was_seen_is_gone_even_unacknowledged() {
+fn o1_reports_loss_of_fetched_unacknowledged_record() {
     let early = Fetch {
         broker: 0,
         part: 0,
@@ -199,13 +203,13 @@ fn o1_speaks_when_what_was_seen_is_gone_even_unacknowledged() {
 }
 
 #[test]
-fn a_record_whose_answer_was_lost_may_be_there_or_not() {
+fn record_with_lost_response_may_be_present_or_absent() {
     Story::new().sent(1, 0, None, (7, 0)).read(0, &[], &[]).silent();
     Story::new().sent(1, 0, None, (7, 0)).read(0, &[plain(0, 7, 0, &[1])], &[]).silent();
 }
 
 #[test]
-fn o2_speaks_when_a_sequence_is_there_twice() {
+fn o2_reports_duplicate_sequence() {
     Story::new()
         .sent(1, 0, None, (7, 0))
         .read(0, &[plain(0, 7, 0, &[1]), plain(1, 7, 0, &[1])], &[])
@@ -213,7 +217,7 @@ fn o2_speaks_when_a_sequence_is_there_twice() {
 }
 
 #[test]
-fn o3_speaks_when_a_sequence_is_skipped() {
+fn o3_reports_skipped_sequence() {
     Story::new()
         .sent(1, 0, None, (7, 0))
         .sent(2, 0, None, (7, 0))
@@ -222,7 +226,7 @@ fn o3_speaks_when_a_sequence_is_skipped() {
 }
 
 #[test]
-fn o4_speaks_when_a_record_is_shown_that_nobody_committed() {
+fn o4_reports_visible_uncommitted_record() {
     Story::new()
         .sent(1, 0, Some(1), (7, 0))
         .acked(1, 0)
@@ -231,7 +235,7 @@ fn o4_speaks_when_a_record_is_shown_that_nobody_committed() {
 }
 
 #[test]
-fn o4_speaks_when_an_open_transaction_is_shown() {
+fn o4_reports_visible_open_transaction() {
     let early = Fetch {
         broker: 0,
         part: 0,
@@ -253,7 +257,7 @@ fn o4_speaks_when_an_open_transaction_is_shown() {
 }
 
 #[test]
-fn o5_speaks_when_a_transaction_is_torn() {
+fn o5_reports_partially_committed_transaction() {
     good()
         .read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)], &[])
         .read(1, &[data(0, 7, 0, 0, &[2]), marker(1, 7, 1, false)], &[(7, 0)])
@@ -261,7 +265,7 @@ fn o5_speaks_when_a_transaction_is_torn() {
 }
 
 #[test]
-fn o6_speaks_when_the_lso_passes_an_open_transaction() {
+fn o6_reports_lso_past_open_transaction() {
     let early = Fetch {
         broker: 0,
         part: 0,
@@ -279,7 +283,7 @@ fn o6_speaks_when_the_lso_passes_an_open_transaction() {
 }
 
 #[test]
-fn o6_lets_records_go_beyond_bounds_that_were_read_before_them() {
+fn o6_allows_records_past_offsets_read_earlier() {
     let log = [data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)];
     let read = |last_stable, committed, batches: &[Batch]| Fetch {
         broker: 0,
@@ -305,15 +309,15 @@ fn o6_lets_records_go_beyond_bounds_that_were_read_before_them() {
         let fetch = || read(0, committed, &log);
         story(fetch()).speaks(6);
         story(fetch()).then(Event::BoundsFirst).silent();
-        // It was read after the watermark, when the transaction had ended.
+        // The LSO was read after the high watermark, when the transaction had ended.
         story(read(2, committed, &log)).then(Event::BoundsFirst).silent();
     }
-    // No moment explains one in the middle of the transaction.
+    // An LSO in the middle of the transaction is never valid.
     story(read(1, false, &log[..1])).then(Event::BoundsFirst).speaks(6);
 }
 
 #[test]
-fn o6_speaks_when_a_watermark_goes_back() {
+fn o6_reports_decreasing_high_watermark() {
     let at = |high_watermark: i64, asked_us: u64| Fetch {
         broker: 0,
         part: 0,
@@ -328,17 +332,18 @@ fn o6_speaks_when_a_watermark_goes_back() {
         is_final: false,
     };
     Story::new().fetched(at(5, 0)).fetched(at(4, 2 * MS)).speaks(6);
-    // Rot in the last segment is found by the checkpoint, else it looks like a torn end.
+    // The checkpoint detects corruption in the last segment. Without it, corruption looks like a
+    // torn write.
     let damaged = |records| Event::Damaged { records };
     let story = || Story::new().fetched(at(5, 0)).then(damaged(true));
     story().fetched(at(4, 3 * MS)).speaks(6);
     story().then(damaged(false)).fetched(at(4, 3 * MS)).silent();
-    // Two that were under way together may come in either order.
+    // Responses to concurrent requests may arrive in either order.
     Story::new().fetched(at(5, 0)).fetched(at(4, 0)).silent();
 }
 
 #[test]
-fn o7_speaks_when_the_aborted_list_lacks_a_transaction() {
+fn o7_reports_missing_aborted_transaction() {
     Story::new()
         .sent(1, 0, Some(1), (7, 0))
         .aborted(1)
@@ -347,7 +352,7 @@ fn o7_speaks_when_the_aborted_list_lacks_a_transaction() {
 }
 
 #[test]
-fn o7_speaks_when_the_aborted_list_hides_a_committed_transaction() {
+fn o7_reports_committed_transaction_listed_as_aborted() {
     good()
         .read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)], &[(7, 0)])
         .read(1, &[data(0, 7, 0, 0, &[2]), marker(1, 7, 1, true)], &[])
@@ -355,7 +360,7 @@ fn o7_speaks_when_the_aborted_list_hides_a_committed_transaction() {
 }
 
 #[test]
-fn o8_speaks_when_a_decision_flips() {
+fn o8_reports_reversed_decision() {
     good()
         .read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, false)], &[(7, 0)])
         .read(1, &[data(0, 7, 0, 0, &[2]), marker(1, 7, 1, false)], &[(7, 0)])
@@ -363,7 +368,7 @@ fn o8_speaks_when_a_decision_flips() {
 }
 
 #[test]
-fn o9_speaks_when_an_epoch_goes_back() {
+fn o9_reports_decreasing_producer_epoch() {
     Story::new()
         .sent(1, 0, Some(1), (7, 1))
         .sent(2, 0, Some(2), (7, 0))
@@ -383,7 +388,7 @@ fn o9_speaks_when_an_epoch_goes_back() {
 }
 
 #[test]
-fn o9_speaks_when_a_transaction_gets_two_different_markers() {
+fn o9_reports_conflicting_markers() {
     good()
         .read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true), marker(2, 7, 1, false)], &[])
         .read(1, &[data(0, 7, 0, 0, &[2]), marker(1, 7, 1, true)], &[])
@@ -391,7 +396,7 @@ fn o9_speaks_when_a_transaction_gets_two_different_markers() {
 }
 
 #[test]
-fn o9_takes_a_marker_that_was_written_again() {
+fn o9_allows_duplicate_marker() {
     good()
         .read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true), marker(2, 7, 1, true)], &[])
         .read(1, &[data(0, 7, 0, 0, &[2]), marker(1, 7, 1, true)], &[])
@@ -399,7 +404,7 @@ fn o9_takes_a_marker_that_was_written_again() {
 }
 
 #[test]
-fn o10_speaks_when_a_fenced_owner_is_still_served() {
+fn o10_reports_write_from_fenced_producer() {
     Story::new()
         .then(Event::Initialized { id: 1, pid: 7, epoch: 0 })
         .then(Event::Initialized { id: 1, pid: 7, epoch: 1 })
@@ -421,21 +426,21 @@ fn seen(offset: i64) -> Event {
 }
 
 #[test]
-fn o11_speaks_when_an_acknowledged_offset_is_lost() {
+fn o11_reports_lost_acknowledged_offset() {
     offsets(None, Outcome::Ok).then(seen(-1)).speaks(11);
     offsets(None, Outcome::Ok).then(seen(5)).silent();
     offsets(None, Outcome::Maybe).then(seen(-1)).silent();
 }
 
 #[test]
-fn o11_speaks_when_an_offset_of_an_aborted_transaction_is_there() {
+fn o11_reports_visible_offset_of_aborted_transaction() {
     offsets(Some(1), Outcome::Ok).aborted(1).then(seen(5)).speaks(11);
     offsets(Some(1), Outcome::Ok).committed(1).then(seen(5)).silent();
     offsets(Some(1), Outcome::Ok).committed(1).then(seen(-1)).speaks(11);
 }
 
 #[test]
-fn o12_speaks_when_a_recovery_lacks_what_was_told() {
+fn o12_reports_acknowledged_record_missing_after_recovery() {
     let recovered =
         |batches: &[Batch]| Event::Recovered { part: 0, log_start: 0, batches: batches.to_vec() };
     let whole = [plain(0, 7, 0, &[1])];
@@ -446,28 +451,28 @@ fn o12_speaks_when_a_recovery_lacks_what_was_told() {
 }
 
 #[test]
-fn o16_speaks_when_a_file_does_not_hold_what_an_answer_left_there() {
+fn o16_reports_invalid_file_region() {
     Story::new().silent();
     Story::new().then(Event::Misnamed { what: "no".to_owned() }).speaks(16);
 }
 
 #[test]
-fn o17_speaks_when_something_happened_to_what_is_not_the_brokers() {
+fn o17_reports_change_to_unknown_file() {
     Story::new().then(Event::Trespassed { what: "gone".to_owned() }).speaks(17);
 }
 
 #[test]
-fn o20_speaks_when_somebody_alone_is_told_what_is_not_right() {
+fn o20_reports_failed_conformance_check() {
     Story::new().then(Event::Misanswered { what: "no".to_owned() }).speaks(20);
 }
 
 #[test]
-fn o18_speaks_when_a_broker_writes_what_its_log_refuses() {
+fn o18_reports_oversized_internal_record() {
     Story::new().then(Event::Overlarge).speaks(18);
 }
 
 #[test]
-fn o19_speaks_when_a_right_and_an_answer_do_not_agree() {
+fn o19_reports_response_that_contradicts_acls() {
     let right = |granted| {
         let (write, outcome) = (true, Outcome::Ok);
         Story::new().then(Event::RightAsked { write, granted }).then(Event::RightEnded {
@@ -490,23 +495,23 @@ fn assigned(generation: i32, owner: u32, parts: &[u16]) -> Event {
 }
 
 #[test]
-fn o11_speaks_when_a_partition_has_two_owners_in_a_generation() {
+fn o11_reports_two_owners_in_one_generation() {
     Story::new().then(assigned(1, 1, &[0])).then(assigned(1, 2, &[1])).silent();
     Story::new().then(assigned(1, 1, &[0])).then(assigned(2, 2, &[0])).silent();
     Story::new().then(assigned(1, 1, &[0])).then(assigned(1, 2, &[0])).speaks(11);
 }
 
 #[test]
-fn o11_speaks_when_a_generation_goes_back() {
+fn o11_reports_decreasing_generation() {
     let late =
         Event::Assigned { group: 0, generation: 1, owner: 2, parts: vec![], asked_us: 5_000 };
     Story::new().then(assigned(2, 1, &[0])).then(late).speaks(11);
-    // Both were under way together.
+    // The two requests were concurrent.
     Story::new().then(assigned(2, 1, &[0])).then(assigned(1, 2, &[1])).silent();
 }
 
 #[test]
-fn o11_speaks_when_the_offset_of_a_group_with_members_goes_back() {
+fn o11_reports_decreasing_offset_in_group_with_members() {
     let committed =
         |offset: i64| Event::OffsetAsked { group: 0, part: 0, offset, txn: None, owner: None };
     let seen = |offset: i64, asked_us: u64| Event::OffsetSeen {
@@ -521,7 +526,7 @@ fn o11_speaks_when_the_offset_of_a_group_with_members_goes_back() {
     story().then(seen(3, 2_500)).then(seen(5, 9_000)).silent();
 }
 
-/// Member `owner` is told that it has partition 0 for certain until `until_us`.
+/// Returns an event that assigns partition 0 to member `owner` until at least `until_us`.
 fn held(owner: u32, epoch: i32, asked_us: u64, until_us: u64) -> Event {
     Event::Held { group: 0, owner, epoch, parts: vec![0], asked_us, until_us }
 }
@@ -533,18 +538,18 @@ fn let_go(owner: u32) -> Event {
 const LONG_US: u64 = 1_000_000;
 
 #[test]
-fn o11_speaks_when_a_partition_is_given_to_a_second_member() {
+fn o11_reports_partition_assigned_to_second_member() {
     let story = || Story::new().then(held(1, 1, 0, LONG_US));
     story().then(held(2, 2, 500_000, LONG_US)).speaks(11);
     story().then(let_go(1)).then(held(2, 2, 500_000, LONG_US)).silent();
-    // Which of both was decided first is not known.
+    // The order of the two assignments is unknown.
     story().then(held(2, 2, 0, LONG_US)).silent();
-    // The coordinator may have given up on the first.
+    // The coordinator may have timed out the first member.
     Story::new().then(held(1, 1, 0, 1)).then(held(2, 2, 500_000, LONG_US)).silent();
 }
 
 #[test]
-fn o11_is_silent_when_another_client_may_have_taken_over_the_instance_id() {
+fn o11_allows_takeover_of_instance_id() {
     let joins = Event::LetGo { group: 0, owner: 1, kept: vec![], protocol: GroupProtocol::Classic };
     let story = |client| Story::new().by(client, joins.clone()).then(held(1, 1, 0, LONG_US));
     story(5).then(held(2, 2, 500_000, LONG_US)).silent();
@@ -552,14 +557,14 @@ fn o11_is_silent_when_another_client_may_have_taken_over_the_instance_id() {
 }
 
 #[test]
-fn o11_speaks_when_a_member_epoch_goes_back() {
+fn o11_reports_decreasing_member_epoch() {
     let story = || Story::new().then(held(1, 4, 0, LONG_US));
     story().then(held(1, 3, 500_000, LONG_US)).speaks(11);
     story().then(let_go(1)).then(held(1, 3, 500_000, LONG_US)).silent();
 }
 
 #[test]
-fn o11_speaks_when_a_member_commits_for_a_partition_of_another() {
+fn o11_reports_commit_for_partition_of_another_member() {
     let asked = Event::OffsetAsked { group: 0, part: 0, offset: 3, txn: None, owner: Some(2) };
     let ended = |outcome| Event::OffsetEnded { group: 0, part: 0, offset: 3, outcome };
     let story = |until_us| Story::new().then(held(1, 4, 0, until_us)).then(asked.clone());
@@ -568,8 +573,8 @@ fn o11_speaks_when_a_member_commits_for_a_partition_of_another() {
     story(1).then(ended(Outcome::Ok)).silent();
 }
 
-/// Record 1 of no transaction was made into record 2 in transaction 9, and the group's offset of
-/// partition 0 is `offset` at the end.
+/// Returns a history in which transaction 9 derives record 2 from the non-transactional record 1,
+/// and the group's final offset for partition 0 is `offset`.
 fn pipeline(offset: i64) -> Story {
     let derived = |app: u64| Event::Derived { app, group: 0, from: 1 };
     Story::new()
@@ -587,7 +592,7 @@ fn pipeline(offset: i64) -> Story {
 }
 
 #[test]
-fn o11_speaks_when_a_consumed_record_was_not_made_into_one() {
+fn o11_reports_mismatch_between_offset_and_output() {
     let whole = [data(0, 7, 0, 0, &[2]), marker(1, 7, 1, true)];
     let aborted = [data(0, 7, 0, 0, &[2]), marker(1, 7, 1, false)];
     pipeline(1).read(1, &whole, &[]).silent();
@@ -597,7 +602,7 @@ fn o11_speaks_when_a_consumed_record_was_not_made_into_one() {
 }
 
 #[test]
-fn o11_is_silent_when_a_cleaned_record_that_nobody_consumed_comes_back() {
+fn o11_allows_unconsumed_compacted_record_to_reappear() {
     let same_key = |app: &u64| key_of(*app) == key_of(1) && !is_tombstone(*app);
     let newer = (2..).find(same_key).expect("keys repeat");
     let story = |begin: Story| {
@@ -616,7 +621,7 @@ fn o11_is_silent_when_a_cleaned_record_that_nobody_consumed_comes_back() {
 }
 
 #[test]
-fn o2_speaks_when_a_consumed_record_was_made_into_two() {
+fn o2_reports_input_record_with_two_outputs() {
     let twice = [data(0, 7, 0, 0, &[2]), marker(1, 7, 1, true), plain(2, 8, 0, &[5])];
     pipeline(1)
         .then(Event::Derived { app: 5, group: 0, from: 1 })
@@ -626,16 +631,16 @@ fn o2_speaks_when_a_consumed_record_was_made_into_two() {
 }
 
 #[test]
-fn o14_speaks_when_a_transaction_is_open_at_the_end() {
+fn o14_reports_transaction_open_at_end() {
     Story::new().sent(1, 0, Some(1), (7, 0)).read(0, &[data(0, 7, 0, 0, &[1])], &[]).speaks(14);
 }
 
 #[test]
-fn o14_speaks_when_the_driver_says_that_something_is_stuck() {
+fn o14_reports_stuck_event() {
     Story::new().then(Event::Stuck { reason: "c1 waits".to_owned() }).speaks(14);
 }
 
-/// Two batches; the second one is refused for its sequence.
+/// Returns a history with two batches, of which the second is rejected with a sequence error.
 fn refused(first_is_acknowledged: bool) -> Story {
     let story = Story::new().sent(1, 0, None, (7, 0));
     let story = if first_is_acknowledged { story.acked(1, 0) } else { story };
@@ -647,13 +652,13 @@ fn refused(first_is_acknowledged: bool) -> Story {
 }
 
 #[test]
-fn o13_speaks_when_the_next_batch_is_refused_for_its_sequence() {
+fn o13_reports_sequence_error_for_next_batch() {
     refused(true).speaks(13);
     refused(false).silent();
 }
 
 #[test]
-fn o13_speaks_when_the_only_owner_of_an_id_is_unknown() {
+fn o13_reports_invalid_producer_id_mapping_for_only_owner() {
     let unknown = Event::Refused { code: 49, id: Some(1), pid: 7, epoch: 0, batch: None };
     let given = Event::Initialized { id: 1, pid: 7, epoch: 0 };
     Story::new().then(given.clone()).then(unknown.clone()).read(0, &[], &[]).speaks(13);
@@ -664,7 +669,7 @@ fn o13_speaks_when_the_only_owner_of_an_id_is_unknown() {
 }
 
 #[test]
-fn o13_lets_an_id_change_whose_epochs_were_moved_to_their_end() {
+fn o13_allows_new_producer_id_after_epoch_exhaustion() {
     let moved = |pid| Event::EpochMoved { id: 1, pid, epoch: 32_766 };
     let story = |event| {
         let unknown = Event::Refused { code: 49, id: Some(1), pid: 7, epoch: 0, batch: None };
@@ -675,7 +680,8 @@ fn o13_lets_an_id_change_whose_epochs_were_moved_to_their_end() {
     story(moved(6)).speaks(13);
 }
 
-/// A transaction of one record at offset 0, and a question for the end before its commit.
+/// Returns a history with a one-record transaction at offset 0 and a ListOffsets request before its
+/// commit.
 fn listed(committed: bool, offset: i64) -> Story {
     Story::new()
         .then(Event::Begun { txn: 1, id: 1 })
@@ -687,13 +693,13 @@ fn listed(committed: bool, offset: i64) -> Story {
 }
 
 #[test]
-fn o6_speaks_when_committed_records_are_said_to_end_behind_an_open_transaction() {
+fn o6_reports_list_offsets_past_open_transaction() {
     listed(true, 0).silent();
     listed(true, 1).speaks(6);
     listed(false, 1).silent();
 }
 
 #[test]
-fn o1_speaks_when_a_log_is_said_to_end_before_what_was_acknowledged() {
+fn o1_reports_list_offsets_below_acknowledged_offset() {
     listed(false, 0).speaks(1);
 }

@@ -1,4 +1,4 @@
-//! O17: what is in the data directory and not the broker's stays as it is.
+//! O17: the broker does not change files in its data directory that are not its own.
 
 use super::{Facts, Findings};
 use crate::history::Event;

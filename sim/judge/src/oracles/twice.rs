@@ -1,5 +1,5 @@
-//! O2: nothing appears twice: not in the log at the end, and not to anybody who read what was
-//! deleted since.
+//! O2: no record appears twice, either in the final log or across fetches of records that were
+//! deleted later.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 if let Some((other, before)) = places.insert(app, (part, at)) {
                     findings.add(2, || {
                         format!(
-                            "record {app} is in the log twice: {other}-{before} and {part}-{at}"
+                            "record {app} is in the log twice, at {other}-{before} and \
+                                 {part}-{at}"
                         )
                     });
                 }
@@ -27,7 +28,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 if let Some(before) = sequences.insert(key, at) {
                     findings.add(2, || {
                         format!(
-                            "producer {} epoch {} sequence {sequence} is in partition {part} twice: {before} and {at}",
+                            "producer {} epoch {} sequence {sequence} is in partition \
+                                 {part} twice, at offsets {before} and {at}",
                             batch.pid, batch.epoch
                         )
                     });
@@ -41,15 +43,18 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
         for &(offset, app) in &log.visible {
             if let Some(before) = seen.insert(app, offset) {
                 findings.add(2, || {
-                    format!("read_committed shows record {app} twice: {before} and {part}-{offset}")
+                    format!(
+                        "read_committed returned record {app} twice, at offset {before} and at \
+                         {part}-{offset}"
+                    )
                 });
             }
         }
     }
 }
 
-/// A record that was read once is never read at another place: what is deleted is still known, so
-/// that its repeat is none (KIP-360).
+/// Checks that a record is never fetched at two different offsets. Producer state outlives deleted
+/// records, so a retry is still deduplicated (KIP-360).
 fn read_twice(facts: &Facts<'_>, findings: &mut Findings) {
     if facts.damaged {
         return;
@@ -61,7 +66,10 @@ fn read_twice(facts: &Facts<'_>, findings: &mut Findings) {
             let (part, before) = *places.entry(app).or_insert(place);
             if (part, before) != place {
                 findings.add(2, || {
-                    format!("record {app} was read at {part}-{before} and at {}-{at}", fetch.part)
+                    format!(
+                        "record {app} was fetched at both {part}-{before} and {}-{at}",
+                        fetch.part
+                    )
                 });
             }
         }

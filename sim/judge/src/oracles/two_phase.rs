@@ -1,9 +1,11 @@
-//! O15: a transaction of two phases is in the log if and only if the database outside decided so.
+//! O15: a two-phase commit transaction is visible if and only if the external database committed
+//! it.
 //!
-//! The database's decision is durable before the broker hears of it, and the broker may hear of it
-//! from another instance much later. Whatever died in between, at the end a transaction that the
-//! database committed is all there, and one that it aborted, or never decided, is not there at
-//! all. An instance that keeps a transaction is told of one that was begun and has not ended.
+//! The database's decision is durable before the broker receives it, possibly much later and from
+//! another producer instance. Regardless of crashes in between, a transaction that the database
+//! committed is fully visible at the end, and one that it aborted or never decided is not visible
+//! at all. When InitProducerId keeps a transaction, that transaction must have begun and not yet
+//! ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +29,11 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 ids.insert(id);
                 let before = |txn| ended.get(&txn).is_some_and(|&at_us| at_us < asked_us);
                 if txn.is_none_or(before) {
-                    let what = if txn.is_none() { "nobody began" } else { "had ended" };
+                    let what = if txn.is_none() { "was never begun" } else { "had already ended" };
                     findings.add(15, || {
                         format!(
-                            "at {} us a transaction of producer {pid} epoch {epoch} was kept that {what}",
+                            "at {} us InitProducerId kept a transaction of producer {pid} \
+                                 epoch {epoch} that {what}",
                             entry.at_us
                         )
                     });
@@ -47,7 +50,7 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// The log at the end holds what the databases decided.
+/// Checks that the final logs match the decisions of the external databases.
 fn compare(
     facts: &Facts<'_>,
     decided: &BTreeMap<Txn, bool>,
@@ -67,19 +70,25 @@ fn compare(
             });
             if let Some(app) = missing {
                 findings.add(15, || {
-                    format!("the database committed transaction {txn}, and its record {app} is not visible")
+                    format!(
+                        "the external database committed transaction {txn}, but its record \
+                         {app} is not visible"
+                    )
                 });
             }
         } else if let Some(app) = known.apps.iter().find(|app| visible.contains(app)) {
             let said = if decided.contains_key(txn) { "aborted" } else { "never decided" };
             findings.add(15, || {
-                format!("the database {said} transaction {txn}, and its record {app} is visible")
+                format!(
+                    "the external database {said} transaction {txn}, but its record {app} is \
+                     visible"
+                )
             });
         }
     }
 }
 
-/// Whether a record may be below its log's start.
+/// Returns whether a record may be below the log start offset.
 fn is_deleted(facts: &Facts<'_>, app: u64) -> bool {
     facts.apps.get(&app).is_some_and(|record| {
         let start = facts.logs.get(&record.part).map_or(0, |log| log.start);

@@ -1,4 +1,4 @@
-//! O4, O5 and O7: what read_committed readers are shown.
+//! O4, O5 and O7: the records that read_committed consumers see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,14 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
     torn(facts, findings);
 }
 
-/// O4 by what clients asked: a visible record was sent, and its commit was asked for before.
+/// Checks O4 against the client requests: a visible record was sent, and its commit was requested
+/// before the fetch completed.
 fn shown(facts: &Facts<'_>, at_us: u64, fetch: &Fetch, findings: &mut Findings) {
     for seen in deliver(fetch) {
         let Some(known) = facts.apps.get(&seen.app) else {
             findings.add(4, || {
                 format!(
-                    "partition {} offset {}: nobody sent record {}",
+                    "partition {} offset {}: a fetch returned record {}, which no client sent",
                     fetch.part, seen.offset, seen.app
                 )
             });
@@ -32,7 +33,8 @@ fn shown(facts: &Facts<'_>, at_us: u64, fetch: &Fetch, findings: &mut Findings) 
         if txn.commit_asked_us.is_none_or(|asked| asked > at_us) {
             findings.add(4, || {
                 format!(
-                    "read_committed showed record {} at {}-{} of transaction {:?}, whose commit nobody had asked for",
+                    "read_committed returned record {} at {}-{}, but the commit of its \
+                         transaction {:?} had not been requested",
                     seen.app, fetch.part, seen.offset, known.txn
                 )
             });
@@ -40,11 +42,12 @@ fn shown(facts: &Facts<'_>, at_us: u64, fetch: &Fetch, findings: &mut Findings) 
     }
 }
 
-/// O4 and O7 by the log: the filter drops exactly the aborted transactions.
+/// Checks O4 and O7 against the final log: the client's filter drops exactly the aborted
+/// transactions.
 fn against_log(facts: &Facts<'_>, log: &Log, at_us: u64, fetch: &Fetch, findings: &mut Findings) {
     let (Some(first), Some(last)) = (fetch.batches.first(), fetch.batches.last()) else { return };
     let shown: BTreeSet<i64> = deliver(fetch).iter().map(|seen| seen.offset).collect();
-    // What a cleaning had taken, that a crash undid, was not brought.
+    // The fetch may lack records of the final log, if a crash later undid their compaction.
     let brought: BTreeSet<(i64, u64)> = fetch.batches.iter().flat_map(Batch::records).collect();
     for span in &log.spans {
         if span.first > last.last {
@@ -67,7 +70,8 @@ fn against_log(facts: &Facts<'_>, log: &Log, at_us: u64, fetch: &Fetch, findings
             match closed_before_watermark {
                 None if is_shown => findings.add(4, || {
                     format!(
-                        "at {at_us} us read_committed showed {}-{} of an open transaction of producer {}",
+                        "at {at_us} us read_committed returned {}-{}, which belongs to an \
+                             open transaction of producer {}",
                         fetch.part, batch.base, span.pid
                     )
                 }),
@@ -76,15 +80,22 @@ fn against_log(facts: &Facts<'_>, log: &Log, at_us: u64, fetch: &Fetch, findings
                     let oracle = if named { 4 } else { 7 };
                     findings.add(oracle, || {
                         format!(
-                            "at {at_us} us read_committed showed {}-{} of the transaction of producer {} from {} that was aborted; the aborted list {} it",
-                            fetch.part, batch.base, span.pid, span.first,
-                            if named { "names" } else { "lacks" }
+                            "at {at_us} us read_committed returned {}-{}, which belongs to \
+                                 the aborted transaction of producer {} starting at offset {}; \
+                                 the response's list of aborted transactions {} it",
+                            fetch.part,
+                            batch.base,
+                            span.pid,
+                            span.first,
+                            if named { "includes" } else { "omits" }
                         )
                     });
                 }
                 Some((_, true)) if !is_shown => findings.add(7, || {
                     format!(
-                        "at {at_us} us the aborted list hid {}-{} of the committed transaction of producer {} from {}",
+                        "at {at_us} us the response's list of aborted transactions hid \
+                             {}-{}, which belongs to the committed transaction of producer {} \
+                             starting at offset {}",
                         fetch.part, batch.base, span.pid, span.first
                     )
                 }),
@@ -98,12 +109,15 @@ fn against_log(facts: &Facts<'_>, log: &Log, at_us: u64, fetch: &Fetch, findings
     });
     if let Some(batch) = hidden {
         findings.add(7, || {
-            format!("at {at_us} us {}-{} of no transaction was hidden", fetch.part, batch.base)
+            format!(
+                "at {at_us} us read_committed hid the non-transactional batch at {}-{}",
+                fetch.part, batch.base
+            )
         });
     }
 }
 
-/// O5: at the end, all of a transaction or nothing.
+/// Checks O5: at the end, either all or none of a transaction is visible.
 fn torn(facts: &Facts<'_>, findings: &mut Findings) {
     if !facts.has_logs() || facts.damaged {
         return;
@@ -123,7 +137,10 @@ fn torn(facts: &Facts<'_>, findings: &mut Findings) {
         });
         if let (Some(there), Some(missing)) = (there, missing) {
             findings.add(5, || {
-                format!("transaction {txn} is torn: record {there} is visible and {missing} is not")
+                format!(
+                    "transaction {txn} is not atomic: record {there} is visible, but record \
+                     {missing} is not"
+                )
             });
         }
     }
@@ -140,7 +157,10 @@ fn torn(facts: &Facts<'_>, findings: &mut Findings) {
                 let (other, at) = *decisions.entry(txn).or_insert((commit, offset));
                 if other != commit {
                     findings.add(5, || {
-                        format!("transaction {txn} has both outcomes: the markers at {at} and {offset} differ")
+                        format!(
+                            "transaction {txn} has both a COMMIT and an ABORT marker, at \
+                             offsets {at} and {offset}"
+                        )
                     });
                 }
             }

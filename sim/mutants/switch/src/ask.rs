@@ -1,4 +1,4 @@
-//! Asks the simulator, and after it the core's own tests, about one mutant after the other.
+//! Runs the simulator, and then the core's unit tests, against each mutant in turn.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -9,36 +9,36 @@ use std::time::{Duration, Instant};
 
 use crate::list::Mutant;
 
-/// What is asked.
+/// The configuration for running mutants.
 pub struct Questions {
-    /// The simulator of the switched tree.
+    /// The simulator executable of the switched tree.
     pub simulator: PathBuf,
-    /// The core's unit tests of the switched tree.
+    /// The core's unit test executable of the switched tree.
     pub tests: PathBuf,
-    /// Where they are run.
+    /// The root directory of the switched tree.
     pub tree: PathBuf,
     /// The first standard seed.
     pub from: u64,
-    /// How many standard seeds.
+    /// The number of standard seeds.
     pub seeds: u64,
-    /// Whether the files are replayed as well.
+    /// Whether to also replay the scenarios and saved seeds.
     pub replays: bool,
-    /// How many mutants at once.
+    /// The number of mutants to run in parallel.
     pub jobs: usize,
-    /// A question that takes more processor time is answered: the mutant goes in circles.
+    /// The CPU time limit for one run. A mutant that exceeds it counts as a hang.
     pub limit: Duration,
 }
 
-/// What became of a mutant.
+/// The result for one mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fate {
     /// `seeds`, `marks`, `replay`, `tests` or `survived`.
     pub by: &'static str,
-    /// The seeds until it was found, the mark that is not hit any more, the file, the test.
+    /// The number of seeds until detection, or the missing coverage mark, the file or the test.
     pub how: String,
     /// An oracle, `panic` or `hang`.
     pub who: String,
-    /// Whether it was run at all, and if so whether anything that left a node differed.
+    /// Whether the mutated code was reached and, if so, whether any node output differed.
     pub effect: &'static str,
 }
 
@@ -50,11 +50,12 @@ struct Said {
 }
 
 impl Questions {
-    /// Asks about all these, and writes a line for each as soon as it is known.
+    /// Runs the simulator against these mutants and appends one line per result as soon as it is
+    /// known.
     pub fn ask(&self, mutants: &[(u32, &Mutant)], to: &Path) -> Result<(), String> {
         let clean = self.explore(u32::MAX).map_err(|error| error.to_string())?;
         if !clean.succeeded {
-            return Err(format!("the unchanged core fails:\n{}", clean.words));
+            return Err(format!("the simulator fails without any mutant:\n{}", clean.words));
         }
         let clean = clean.words;
         let file = std::fs::File::options().append(true).create(true).open(to);
@@ -65,14 +66,17 @@ impl Questions {
                 while let Some((id, mutant)) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let Fate { by, how, who, effect } = self.fate(*id, &clean)?;
                     let line = format!("{}\t{by}\t{how}\t{who}\t{effect}\n", mutant.name);
-                    let mut file = file.lock().expect("no writer panics");
+                    let mut file = file.lock().expect("the results lock is not poisoned");
                     file.write_all(line.as_bytes())?;
                 }
                 Ok(())
             };
             let workers: Vec<_> = (0..self.jobs).map(|_| scope.spawn(worker)).collect();
             workers.into_iter().try_for_each(|worker| {
-                worker.join().expect("a worker does not panic").map_err(|error| error.to_string())
+                worker
+                    .join()
+                    .expect("worker threads do not panic")
+                    .map_err(|error| error.to_string())
             })
         })
     }
@@ -111,7 +115,7 @@ impl Questions {
         Ok(fate("survived", "", ""))
     }
 
-    /// Asks the core's tests about those that the simulator did not find.
+    /// Runs the core's unit tests against the mutants that the simulator did not detect.
     pub fn test(&self, mutants: &[(u32, &Mutant)], results: &Path) -> Result<(), String> {
         let say = |error: std::io::Error| format!("{}: {error}", results.display());
         let text = std::fs::read_to_string(results).map_err(say)?;
@@ -122,7 +126,8 @@ impl Questions {
             let Some((id, _)) = mutants.iter().find(|(_, mutant)| mutant.name == *name) else {
                 continue;
             };
-            // Those of its own module know most of it, and take least.
+            // Run the tests of the mutant's own module first. They are the fastest and the most
+            // likely to fail.
             let own = name.split('/').nth(2).unwrap_or_default();
             let mut said = self.run_tests(*id, &format!("{own}::")).map_err(|e| e.to_string())?;
             if said.succeeded {
@@ -169,7 +174,7 @@ impl Questions {
     }
 
     fn say(&self, mut command: Command, id: u32) -> std::io::Result<Said> {
-        // A file takes any number of words while nobody reads.
+        // Redirect to files, because a pipe would block the child when it is full.
         let named = |what: &str| {
             std::env::temp_dir().join(format!("verdict-mutant-{}-{id}.{what}", std::process::id()))
         };
@@ -205,16 +210,18 @@ impl Questions {
     }
 }
 
-/// What a process has used, where the system tells: by the clock, a busy machine would make hangs.
+/// Returns the CPU time of a process, if the system reports it. Wall time would cause false hangs
+/// on a busy machine.
 fn processor_time(child: &Child) -> Option<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
-    // Behind the name: `utime` and `stime` are the 12th and 13th, in hundredths of a second.
+    // `utime` and `stime` are the 12th and 13th fields after the command name, in hundredths of a
+    // second.
     let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2);
     let ticks: Option<u64> = times.map(|ticks| ticks.parse::<u64>().ok()).sum();
     Some(Duration::from_millis(ticks? * 10))
 }
 
-/// More memory than any seed or test takes, in MB.
+/// The memory limit in MB. No seed or test needs this much.
 const MB_MAX: u64 = 1_500;
 
 fn resident_mb(child: &Child) -> u64 {
@@ -224,10 +231,11 @@ fn resident_mb(child: &Child) -> u64 {
     pages.unwrap_or(0) / 256
 }
 
-/// A mark hit so often without the mutant is hit with it, or a night fails.
+/// A mark with at least this many hits without the mutant must also be hit with it, or the nightly
+/// run would fail.
 const OFTEN: u64 = 20;
 
-/// The hits of each mark: lines of a number and a name.
+/// Parses the hit count of each mark from lines that contain a count and a name.
 fn marks_of(words: &str) -> impl Iterator<Item = (u64, &str)> {
     let listed = words.lines().skip_while(|line| *line != "marks:").skip(1);
     listed.map_while(|line| {
@@ -236,7 +244,7 @@ fn marks_of(words: &str) -> impl Iterator<Item = (u64, &str)> {
     })
 }
 
-/// A mark that is often hit, and is not any more.
+/// Returns a frequently hit mark that the mutant no longer hits.
 fn missing_mark<'a>(clean: &'a str, words: &str) -> Option<&'a str> {
     let pairs = marks_of(clean).zip(marks_of(words));
     pairs
@@ -249,7 +257,7 @@ fn hash_of(words: &str) -> &str {
     words.lines().find_map(|line| line.strip_prefix("hash ")).unwrap_or_default()
 }
 
-/// `seed 17: O4 at …`: 18 seeds, O4.
+/// Parses the first failing seed. For example, `seed 17: O4 at …` gives 18 seeds and O4.
 fn first_seed(words: &str) -> (String, String) {
     let found = words.lines().find_map(|line| line.strip_prefix("seed ")?.split_once(": "));
     match found {
@@ -279,7 +287,7 @@ fn first_test(words: &str) -> String {
     failed.unwrap_or("?").to_owned()
 }
 
-/// The first word that names who speaks.
+/// Returns the detector of a failure: the first oracle that it names, `panic` or `stale`.
 fn who(what: &str) -> String {
     let is_oracle =
         |word: &&str| word.strip_prefix('O').is_some_and(|number| number.parse::<u8>().is_ok());

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-/// A place in a file; lines and columns begin at 1, columns count characters.
+/// A position in a file. Lines and columns start at 1, and columns count characters.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Place {
     line: usize,
@@ -12,7 +12,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// The offset in bytes of this place in the text.
+    /// Returns the byte offset of this position in `text`.
     pub fn offset(self, text: &str) -> Option<usize> {
         let line = text.split_inclusive('\n').take(self.line.checked_sub(1)?);
         let line_start: usize = line.map(str::len).sum();
@@ -22,42 +22,42 @@ impl Place {
     }
 }
 
-/// From where to where.
+/// A source range.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Span {
-    /// Its first character.
+    /// The position of its first character.
     pub start: Place,
 }
 
-/// What kind of change a mutant is.
+/// The kind of change that a mutant makes.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 pub enum Genre {
-    /// A function answers a fixed value.
+    /// A function returns a fixed value.
     FnValue,
-    /// Another operator.
+    /// A binary operator is replaced.
     BinaryOperator,
-    /// No operator.
+    /// A unary operator is deleted.
     UnaryOperator,
-    /// An arm of a match is gone.
+    /// A match arm is deleted.
     MatchArm,
-    /// A guard of an arm is always true or always false.
+    /// A match guard is replaced with `true` or `false`.
     MatchArmGuard,
-    /// A field of a struct expression is left to its base.
+    /// A field of a struct expression is deleted, so it comes from the base expression.
     StructField,
 }
 
-/// A mutant. Its number is its place in the list.
+/// A mutant. Its id is its index in the list.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Mutant {
-    /// Its file, from the root of the workspace.
+    /// The file, relative to the workspace root.
     pub file: String,
-    /// What it does, with its place.
+    /// A description of the change, including its position.
     pub name: String,
-    /// What kind of change it is.
+    /// The kind of change.
     pub genre: Genre,
-    /// What it changes.
+    /// The changed source range.
     pub span: Span,
-    /// What it puts there.
+    /// The replacement text.
     pub replacement: String,
 }
 

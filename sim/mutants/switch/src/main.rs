@@ -1,10 +1,12 @@
-//! cargo-mutants' list, all at once: one build, and then a few seconds for each mutant.
+//! Compiles all mutants from cargo-mutants into one build, so that each takes only a few seconds to
+//! test.
 //!
-//! `cargo mutants --list --json > LIST` names the mutants. `build` puts all of them into a copy of
-//! the workspace, each behind `VERDICT_MUTANT=its place in the list`, and builds the simulator and
-//! the core's unit tests of it. `ask` explores seeds with each until one fails, and replays the
-//! scenarios and saved seeds if none does; `test` runs the core's tests with those that are left.
-//! `table` prints what came out as `sim/mutants/cargo-mutants.md` has it.
+//! `cargo mutants --list --json > LIST` lists the mutants. `build` inserts all of them into a copy
+//! of the workspace, each enabled by `VERDICT_MUTANT=<its index in the list>`, and builds the
+//! simulator and the core's unit tests there. `ask` runs seeds against each mutant until one fails,
+//! and replays the scenarios and saved seeds if none does. `test` runs the core's unit tests
+//! against the survivors. `table` prints the results in the format of
+//! `sim/mutants/cargo-mutants.md`.
 
 mod ask;
 mod list;
@@ -66,22 +68,23 @@ fn build(list: &Path, has_tests: bool) -> Result<(), String> {
     tree.build(&simulator)?;
     tree.executable(&simulator, "verdict-sim", &work.join("simulator"))?;
     if has_tests {
-        // Tests may need a function in a constant where the core does not.
+        // The tests may call a function in a const context where the core does not.
         tree.build(&tests)?;
         tree.executable(&tests, "verdict_core", &work.join("tests"))?;
     }
     println!(
-        "{} mutants, {} of them left out (target/mutants/left-out)",
+        "{} mutants, {} of them excluded (see target/mutants/left-out)",
         mutants.len(),
         tree.left_out.len()
     );
     Ok(())
 }
 
-/// The mutants of a list that were built.
+/// Returns the mutants in a list that were included in the build.
 fn built(mutants: &[Mutant]) -> Result<Vec<(u32, &Mutant)>, String> {
-    let left_out = std::fs::read_to_string(work().join("left-out"))
-        .map_err(|error| format!("nothing is built yet: {error}"))?;
+    let left_out = std::fs::read_to_string(work().join("left-out")).map_err(|error| {
+        format!("failed to read target/mutants/left-out: {error}; run `build` first")
+    })?;
     let left_out: Vec<&str> = left_out.lines().collect();
     let all = (0..).zip(mutants);
     Ok(all.filter(|(_, mutant)| !left_out.contains(&mutant.name.as_str())).collect())
@@ -115,7 +118,7 @@ fn ask(list: &Path, results: &Path, options: &[&str]) -> Result<(), String> {
             && only.is_none_or(|text| mutant.name.contains(text))
             && !known.contains(&mutant.name.as_str())
     });
-    println!("{} to ask about, {} known", to_ask.len(), known.len());
+    println!("{} mutants to run, {} already have results", to_ask.len(), known.len());
     let limit = Duration::from_secs(12 + seeds / 25);
     ask::Questions { from, replays, limit, ..questions(seeds, jobs)? }.ask(&to_ask, results)
 }

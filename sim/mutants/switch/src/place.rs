@@ -1,8 +1,9 @@
-//! Where in a file each mutant goes, and what is written there so that it can be switched on.
+//! Locates each mutant in its file and generates the code that enables it at run time.
 //!
-//! A function's value becomes a `return` before its first line, an operator a choice between two
-//! expressions, an arm that is gone a guard. Operands stand once where `&&` and `||` change
-//! places, and once for each mutant otherwise; only one of them is run.
+//! A replaced function value becomes a `return` before the first statement, a replaced operator
+//! becomes a choice between two expressions, and a deleted match arm becomes a guard. Operands
+//! appear once when `&&` and `||` are swapped. Otherwise they are copied for each mutant, and only
+//! one copy runs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,15 +15,16 @@ use syn::visit::{self, Visit};
 use crate::list::{Genre, Mutant};
 use crate::render::{Edit, Piece};
 
-/// The edits of a file, and the mutants that got no place in it.
+/// The edits for one file, and the mutants that could not be placed in it.
 pub struct Placed {
     /// The edits.
     pub edits: Vec<Edit>,
-    /// Those without a place.
+    /// The mutants that could not be placed.
     pub unplaced: Vec<u32>,
 }
 
-/// Places the mutants of a file. `keep_const` are functions that constants need.
+/// Computes the edits for the mutants of a file. `keep_const` lists the functions that must stay
+/// `const`.
 pub fn place(
     text: &str,
     mutants: &[(u32, &Mutant)],
@@ -48,7 +50,7 @@ pub fn place(
 
 struct Placer<'a> {
     text: &'a str,
-    /// What is still to be placed, by genre and offset.
+    /// The mutants still to be placed, by genre and offset.
     wanted: BTreeMap<(u8, usize), Vec<(u32, String)>>,
     keep_const: &'a [String],
     edits: Vec<Edit>,
@@ -58,7 +60,7 @@ fn on(id: u32) -> String {
     format!("crate::mutant::on({id})")
 }
 
-/// Whether an expression holds a `let` that binds for what stands behind it.
+/// Returns whether an expression contains a `let` whose bindings are visible to the code after it.
 fn binds(expr: &syn::Expr) -> bool {
     match expr {
         syn::Expr::Let(_) => true,
@@ -100,7 +102,8 @@ impl Placer<'_> {
         self.edits.push(Edit { range, pieces, mutants });
     }
 
-    /// A function: its values, and its `const`, which a switch does not go with.
+    /// Places the return value mutants of a function, and removes its `const` because the switch is
+    /// not `const`.
     fn function(&mut self, signature: &syn::Signature, block: &syn::Block) {
         let name = signature.ident.to_string();
         let keeps = self.keep_const.contains(&name);
@@ -109,7 +112,7 @@ impl Placer<'_> {
         }
         let open = bytes(block.brace_token.span.open());
         let all = open.end..bytes(block.brace_token.span.close()).start;
-        // Not those of functions within this one, which are visited first.
+        // This excludes the mutants of nested functions, which were visited first.
         let here: Vec<(u8, usize)> = self
             .wanted
             .range(
@@ -118,7 +121,7 @@ impl Placer<'_> {
             )
             .map(|(&key, _)| key)
             .collect();
-        // What such a function gives has one type that nobody can name.
+        // An `impl Trait` function has a single return type that cannot be named.
         let is_opaque = matches!(&signature.output, syn::ReturnType::Type(_, of) if matches!(**of, syn::Type::ImplTrait(_)));
         for key in here {
             for (id, value) in self.wanted.remove(&key).unwrap_or_default() {
@@ -145,7 +148,7 @@ impl Placer<'_> {
         }
     }
 
-    /// A choice between expressions, the unchanged one last.
+    /// Adds an `if`/`else` chain over the mutated expressions, with the original expression last.
     fn choice(&mut self, range: Range<usize>, changed: Vec<(u32, Vec<Piece>)>, same: Vec<Piece>) {
         let mut pieces = vec![Piece::text("(")];
         let mutants = changed.iter().map(|(id, _)| *id).collect();
@@ -242,7 +245,8 @@ impl<'ast> Visit<'ast> for Placer<'_> {
     }
 
     fn visit_expr_match(&mut self, expr: &'ast syn::ExprMatch) {
-        // A match that has no arm for something is an error of what it looks at.
+        // The compiler reports a non-exhaustive match at the scrutinee, so attribute that range to
+        // the deleted arms.
         let arms = expr.arms.iter().map(|arm| (Genre::MatchArm as u8, bytes(arm.span()).start));
         let gone = arms.filter_map(|key| self.wanted.get(&key)).flatten().map(|(id, _)| *id);
         let gone: Vec<u32> = gone.collect();

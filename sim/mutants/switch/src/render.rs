@@ -1,45 +1,45 @@
-//! Edits of a file, one within the other, and the text they give.
+//! Applies nested edits to a source file.
 
 use std::ops::Range;
 
-/// A piece of what takes an edit's place.
+/// A fragment of an edit's replacement.
 pub enum Piece {
     /// New text.
     Text(String),
-    /// What stood there, with the edits within it.
+    /// A range of the original text, with the edits inside it applied.
     Original(Range<usize>),
-    /// What a mutant puts there.
+    /// The code of one mutant.
     Branch(u32, Vec<Piece>),
 }
 
 impl Piece {
-    /// New text.
+    /// Returns a fragment of new text.
     pub fn text(text: impl Into<String>) -> Self {
         Self::Text(text.into())
     }
 }
 
-/// A change of the text; one of an empty range is an insertion.
+/// A change to the text. An edit with an empty range is an insertion.
 pub struct Edit {
-    /// What it takes the place of.
+    /// The replaced range.
     pub range: Range<usize>,
-    /// What takes its place.
+    /// The replacement.
     pub pieces: Vec<Piece>,
-    /// The mutants it holds, which go with it when it does not compile.
+    /// The mutants in this edit. They are excluded if it does not compile.
     pub mutants: Vec<u32>,
 }
 
-/// A range of the new text that is some mutants' doing.
+/// A range of the new text that was generated for some mutants.
 pub struct Region {
-    /// Where.
+    /// The range in the new text.
     pub range: Range<usize>,
-    /// Whose.
+    /// The mutants that it was generated for.
     pub mutants: Vec<u32>,
-    /// It is what a mutant puts there, not only around it.
+    /// Whether the range is the mutant's own code rather than the switch around it.
     pub is_branch: bool,
 }
 
-/// A file's new text, and who is to blame for what.
+/// The new text of a file, with the region of each mutant.
 pub struct Rendered {
     /// The text.
     pub text: String,
@@ -48,7 +48,7 @@ pub struct Rendered {
 }
 
 impl Rendered {
-    /// The mutants that an error at this offset is to be blamed on.
+    /// Returns the mutants that are responsible for an error at this offset.
     pub fn blame(&self, offset: usize) -> &[u32] {
         let holds = |region: &&Region| region.range.start <= offset && offset < region.range.end;
         let smallest = self
@@ -59,19 +59,20 @@ impl Rendered {
         smallest.map_or(&[], |region| region.mutants.as_slice())
     }
 
-    /// The last mutant of a kind before this offset.
+    /// Returns the last mutant before this offset that matches the predicate.
     pub fn returned_before(&self, offset: usize, is_it: impl Fn(u32) -> bool) -> Option<u32> {
         let before = self.regions.iter().filter(|region| region.range.end <= offset);
         let before = before.filter(|region| region.is_branch);
-        let ends = before.flat_map(|region| region.mutants.iter().map(|id| (region.range.end, *id)));
+        let ends =
+            before.flat_map(|region| region.mutants.iter().map(|id| (region.range.end, *id)));
         ends.filter(|(_, id)| is_it(*id)).max().map(|(_, id)| id)
     }
 }
 
-/// Applies edits, of which each lies within another one or beside it.
+/// Applies edits. Any two edits must be either nested or disjoint.
 pub fn render(original: &str, mut edits: Vec<Edit>) -> Rendered {
     edits.retain(|edit| !edit.range.is_empty() || !edit.pieces.is_empty());
-    // Outer ones first; insertions before what begins where they stand.
+    // Sort outer edits first, and an insertion before an edit that starts at the same offset.
     edits.sort_by_key(|edit| {
         let is_insertion = edit.range.is_empty();
         (edit.range.start, !is_insertion, std::cmp::Reverse(edit.range.end))
@@ -90,7 +91,8 @@ struct Renderer<'a> {
 }
 
 impl Renderer<'_> {
-    /// Writes a range of the original with the edits from `first` on that lie within it.
+    /// Writes a range of the original text, applying the edits from index `first` on that lie
+    /// within it.
     fn original(&mut self, range: Range<usize>, first: usize) {
         let mut at = range.start;
         let edits = self.edits;

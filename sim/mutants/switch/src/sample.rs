@@ -1,33 +1,34 @@
-//! A part of the mutants that stands for all: the same ones each time.
+//! Selects a deterministic, representative sample of the mutants.
 //!
-//! Each module gives as many as it has of all. Which ones depends on what they change and not on the
-//! line where it is, so that a sample stays what it was when code moves.
+//! Each module contributes in proportion to its number of mutants. The selection depends on what a
+//! mutant changes and not on its line number, so a sample stays the same when code moves.
 
 use std::collections::BTreeMap;
 
 use crate::list::Mutant;
 
-/// The module of a mutant: the folder behind `core/src`.
+/// Returns the module of a mutant: the path component after `core/src`.
 fn module(mutant: &Mutant) -> &str {
     mutant.file.split('/').nth(2).unwrap_or_default()
 }
 
-/// What it changes, without the line and the column.
+/// Returns a mutant's name without the line and column.
 fn change(name: &str) -> String {
     let mut parts = name.splitn(4, ':');
     let file = parts.next().unwrap_or_default();
     format!("{file}:{}", parts.nth(2).unwrap_or_default())
 }
 
-/// FNV-1a, with its bits mixed once more: names differ little.
+/// Computes FNV-1a with an extra mixing step, because the names are very similar.
 fn hash(text: &str) -> u64 {
     let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, fold);
     (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16
 }
 
-/// Keeps so many of them, or a few more: each module's share is rounded up. None of them is in
-/// the sample of `behind`: what oracles were written for says little of the others.
+/// Keeps `count` mutants, or slightly more because each module's share is rounded up. The result is
+/// disjoint from the sample of size `behind`: mutants that guided the oracles say little about the
+/// others.
 pub fn keep(mutants: &mut Vec<(u32, &Mutant)>, count: usize, behind: usize) {
     let all = mutants.len();
     let mut times: BTreeMap<String, u32> = BTreeMap::new();
@@ -66,7 +67,7 @@ mod tests {
             )
         });
         let json = json.collect::<Vec<_>>().join(",");
-        serde_json::from_str(&format!("[{json}]")).expect("a list of mutants")
+        serde_json::from_str(&format!("[{json}]")).expect("a valid mutant list")
     }
 
     fn sample(mutants: &[Mutant], count: usize) -> Vec<u32> {
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn each_module_gives_its_share() {
+    fn sample_is_proportional_to_module_size() {
         let mutants = mutants(0);
         let kept = sample(&mutants, 40);
         let of_group = kept.iter().filter(|id| **id < 300).count();
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_behind_another_has_none_of_it() {
+    fn sample_behind_another_is_disjoint_from_it() {
         let mutants = mutants(0);
         let (known, fresh) = (sample(&mutants, 40), sample_behind(&mutants, 20, 40));
         assert_eq!(fresh.len(), 20);
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_stays_when_code_moves() {
+    fn sample_is_stable_when_code_moves() {
         assert_eq!(sample(&mutants(0), 40), sample(&mutants(17), 40));
     }
 }

@@ -1,14 +1,15 @@
-//! Which mutant is on. Copied into the core of the switched tree, never into the product.
+//! Selects the enabled mutant. This file is copied into the core of the switched tree, never into
+//! the product.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-/// The environment was not read yet.
+/// The value before the environment variable is read.
 const UNREAD: u32 = u32::MAX - 1;
 
 static ON: AtomicU32 = AtomicU32::new(UNREAD);
 static REACHED: AtomicBool = AtomicBool::new(false);
 
-/// Whether this mutant is on.
+/// Returns whether this mutant is enabled.
 #[inline]
 pub fn on(id: u32) -> bool {
     let on = ON.load(Ordering::Relaxed);
@@ -20,7 +21,8 @@ pub fn on(id: u32) -> bool {
 fn is_wanted(id: u32) -> bool {
     if ON.load(Ordering::Relaxed) == UNREAD {
         let wanted = std::env::var("VERDICT_MUTANT").ok();
-        let wanted = wanted.map_or(u32::MAX, |id| id.parse().expect("a mutant has a number"));
+        let wanted =
+            wanted.map_or(u32::MAX, |id| id.parse().expect("VERDICT_MUTANT must be a number"));
         ON.store(wanted, Ordering::Relaxed);
     }
     let is_wanted = ON.load(Ordering::Relaxed) == id;
@@ -31,7 +33,7 @@ fn is_wanted(id: u32) -> bool {
     is_wanted
 }
 
-/// Nothing, while this mutant is on.
+/// Returns an iterator that is empty while this mutant is enabled.
 pub fn emptied<I: Iterator>(id: u32, all: I) -> impl Iterator<Item = I::Item> {
     all.filter(move |_| !on(id))
 }

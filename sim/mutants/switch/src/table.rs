@@ -1,26 +1,27 @@
-//! The table of what became of the mutants, and those that survived.
+//! Prints the table of results and the surviving mutants.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// What became of the mutants of one module.
+/// The results for one module.
 #[derive(Default)]
 struct Row {
     all: usize,
     by_seeds: usize,
-    /// Seeds to find each that an oracle or a panic found.
+    /// The number of seeds needed for each mutant that an oracle or a panic detected.
     seeds: Vec<u64>,
-    /// A mark that is often hit is not hit any more, and a night fails.
+    /// Mutants that no longer hit a frequently hit mark, which fails the nightly run.
     by_marks: usize,
     by_replay: usize,
     by_tests: usize,
     survived: usize,
-    /// Of those that survived: never run, and run without any difference to what left a node.
+    /// Survivors whose code was never reached. The next field counts those that were reached but
+    /// changed no node output.
     not_reached: usize,
     same_hash: usize,
 }
 
-/// Prints both.
+/// Prints the table, then the survivors.
 pub fn print(results: &Path) -> Result<(), String> {
     let text = std::fs::read_to_string(results)
         .map_err(|error| format!("{}: {error}", results.display()))?;
@@ -29,7 +30,7 @@ pub fn print(results: &Path) -> Result<(), String> {
     for line in text.lines() {
         let fields: Vec<&str> = line.split('\t').collect();
         let [name, by, how, _, effect] = fields.as_slice() else {
-            return Err(format!("no line of results: {line}"));
+            return Err(format!("invalid line in the results file: {line}"));
         };
         let module = name.split('/').nth(2).unwrap_or_default();
         all.add(by, how, effect);

@@ -1,5 +1,5 @@
-//! The switched tree: a copy of the checked out files with all mutants in it, built until it
-//! compiles. A mutant that does not compile is left out, as cargo-mutants leaves it out.
+//! The switched tree: a copy of the working tree with all mutants inserted. It is rebuilt until it
+//! compiles. As in cargo-mutants, a mutant that does not compile is excluded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,11 +11,13 @@ use crate::list::{Genre, Mutant};
 use crate::place;
 use crate::render::{Rendered, render};
 
-/// More rounds than errors of one kind hide those of another.
+/// The maximum number of build rounds. Several are needed because errors of one kind hide those of
+/// another.
 const ROUNDS_MAX: u32 = 40;
 
-/// Thousands of mutants are soon compiled so, and run well enough. Who works on an oracle builds the
-/// simulator again and again, and the core once.
+/// Profile settings that compile thousands of mutants quickly and still run fast enough. The
+/// simulator is built incrementally, because work on an oracle rebuilds it often and the core only
+/// once.
 const QUICK: [&str; 5] = [
     "profile.sim.package.verdict-core.opt-level=2",
     "profile.sim.package.verdict-core.debug=false",
@@ -24,27 +26,27 @@ const QUICK: [&str; 5] = [
     "profile.sim.package.verdict-sim.incremental=true",
 ];
 
-/// A copy under way.
+/// A switched tree that is being built.
 pub struct Tree<'a> {
     /// The workspace.
     root: &'a Path,
-    /// Its copy.
+    /// The copy of the workspace.
     tree: PathBuf,
     mutants: &'a [Mutant],
-    /// Those that cannot be in it.
+    /// The mutants that are excluded from the build.
     pub left_out: BTreeSet<u32>,
-    /// Functions that constants need.
+    /// Functions that must stay `const`.
     keep_const: Vec<String>,
     rendered: BTreeMap<String, Rendered>,
 }
 
 impl<'a> Tree<'a> {
-    /// Nothing yet.
+    /// Creates a tree without writing any files.
     pub fn new(root: &'a Path, tree: PathBuf, mutants: &'a [Mutant]) -> Self {
         let (left_out, keep_const) = Default::default();
         let rendered = BTreeMap::new();
         let mut new = Self { root, tree, mutants, left_out, keep_const, rendered };
-        // What earlier builds found: an error less is a round less.
+        // Start from the exclusions of earlier builds, to save rounds.
         let known = new.tree.with_file_name("left-out");
         let known = std::fs::read_to_string(known).unwrap_or_default();
         let known: BTreeSet<&str> = known.lines().collect();
@@ -55,7 +57,7 @@ impl<'a> Tree<'a> {
         new
     }
 
-    /// Keeps what was found.
+    /// Saves the exclusions for later builds.
     fn save(&self) -> Result<(), String> {
         let out = self.left_out.iter().filter_map(|&id| self.mutants.get(id as usize));
         let out: Vec<&str> = out.map(|mutant| mutant.name.as_str()).collect();
@@ -64,7 +66,7 @@ impl<'a> Tree<'a> {
         write_if_new(&self.tree.with_file_name("left-const"), functions.as_bytes())
     }
 
-    /// Writes the tree and builds it with these arguments of cargo until it compiles.
+    /// Writes the tree and runs cargo with these arguments until it compiles.
     pub fn build(&mut self, cargo: &[&str]) -> Result<(), String> {
         for _ in 0..ROUNDS_MAX {
             self.write()?;
@@ -78,7 +80,7 @@ impl<'a> Tree<'a> {
             let before = (self.left_out.len(), self.keep_const.len());
             errors.iter().for_each(|error| self.blame(&error["message"]));
             eprintln!(
-                "{} errors, {} mutants left out, {} functions left const",
+                "{} errors, {} mutants excluded, {} functions kept const",
                 errors.len(),
                 self.left_out.len(),
                 self.keep_const.len()
@@ -88,13 +90,16 @@ impl<'a> Tree<'a> {
                     .iter()
                     .filter_map(|error| error["message"]["rendered"].as_str())
                     .collect();
-                return Err(format!("nobody is to blame:\n{}", all.join("\n")));
+                return Err(format!(
+                    "compile errors could not be attributed to a mutant:\n{}",
+                    all.join("\n")
+                ));
             }
         }
-        Err(format!("does not compile after {ROUNDS_MAX} rounds"))
+        Err(format!("the switched tree still does not compile after {ROUNDS_MAX} rounds"))
     }
 
-    /// Leaves out who made this error.
+    /// Excludes the mutants that caused this error.
     fn blame(&mut self, error: &Value) {
         let words = error["message"].as_str().unwrap_or_default();
         let of_const = words.starts_with("cannot call non-const");
@@ -116,11 +121,13 @@ impl<'a> Tree<'a> {
                 self.left_out.extend(blamed);
                 return;
             }
-            // A value that is returned early may not fit to the function's own, where that is told.
+            // An early return value may conflict with the function's own return value, where the
+            // error is then reported.
             let early = rendered.returned_before(offset, |id| self.is_value(id));
             if early.is_some() && !of_const {
                 let name = |id: u32| self.mutants[id as usize].name.split(" with ").next();
-                let of_function = |id: &u32| self.is_value(*id) && early.map(name) == Some(name(*id));
+                let of_function =
+                    |id: &u32| self.is_value(*id) && early.map(name) == Some(name(*id));
                 let ids = 0..self.mutants.len() as u32;
                 let blamed: Vec<u32> = ids.filter(of_function).collect();
                 self.left_out.extend(blamed);
@@ -135,12 +142,12 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// Whether a mutant lets a function answer a fixed value.
+    /// Returns whether a mutant makes a function return a fixed value.
     fn is_value(&self, id: u32) -> bool {
         self.mutants.get(id as usize).is_some_and(|mutant| mutant.genre == Genre::FnValue)
     }
 
-    /// Writes what differs, so that cargo builds only that.
+    /// Writes only the files that changed, so that cargo rebuilds as little as possible.
     fn write(&mut self) -> Result<(), String> {
         let listed = Command::new("git")
             .args(["ls-files", "-co", "--exclude-standard"])
@@ -189,13 +196,14 @@ impl<'a> Tree<'a> {
         Ok(text)
     }
 
-    /// The messages of the compiler.
+    /// Runs cargo and returns the compiler's messages.
     fn cargo(&self, arguments: &[&str]) -> Result<Vec<Value>, String> {
         let output = Command::new("cargo")
             .args(arguments)
             .arg("--message-format=json")
             .args(QUICK.iter().flat_map(|setting| ["--config", setting]))
-            // Its own: the workspace's would take what was built here for its own crates.
+            // Use a separate target directory. Otherwise the workspace would mistake these
+            // artifacts for its own.
             .env("CARGO_TARGET_DIR", self.tree.with_file_name("build"))
             .env_remove("CARGO_INCREMENTAL")
             .current_dir(&self.tree)
@@ -209,11 +217,11 @@ impl<'a> Tree<'a> {
         if output.status.success() || has_error {
             Ok(messages)
         } else {
-            Err("cargo could not build the switched tree".to_owned())
+            Err("cargo failed to build the switched tree".to_owned())
         }
     }
 
-    /// Builds, and copies the executable of a target to a place of its own.
+    /// Builds a target and copies its executable to `to`.
     pub fn executable(&self, cargo: &[&str], name: &str, to: &Path) -> Result<(), String> {
         let messages = self.cargo(cargo)?;
         let of_target = messages.iter().rev().find(|message| {
@@ -222,7 +230,7 @@ impl<'a> Tree<'a> {
                 && message["executable"].is_string()
         });
         let from = of_target.and_then(|message| message["executable"].as_str());
-        let from = from.ok_or_else(|| format!("no executable {name}"))?;
+        let from = from.ok_or_else(|| format!("cargo produced no executable for target {name}"))?;
         std::fs::copy(from, to).map_err(|error| format!("{}: {error}", to.display()))?;
         Ok(())
     }

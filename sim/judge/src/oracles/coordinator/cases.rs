@@ -1,4 +1,4 @@
-//! The history, sorted by transactional id.
+//! Splits the history by transactional id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use super::request::Request;
 use super::state::{Asking, INVALID_TXN_STATE, Reply};
 use crate::history::{ClientId, Event, Part, TxnAsk};
 
-/// What stands for an answer that binds nobody: NOT_COORDINATOR.
+/// The substitute for a response that proves nothing: NOT_COORDINATOR.
 const UNTOLD: Reply = Reply { code: 16, pid: -1, epoch: -1 };
 
-/// What happened.
+/// An event that affects a transactional id.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     Asked(usize),
@@ -19,24 +19,24 @@ pub(super) enum Step {
     Crashed,
     Jumped,
     Served,
-    /// The epoch of a producer id was moved.
+    /// The harness changed the epoch of a producer id.
     Moved(i64, i16),
 }
 
-/// What happened to one transactional id.
+/// The requests and events of one transactional id.
 #[derive(Debug, Default)]
 pub(super) struct Case {
     pub(super) requests: Vec<Request>,
     pub(super) steps: Vec<(u64, Step)>,
 }
 
-/// What happened to each transactional id.
+/// Returns the history of each transactional id.
 pub(super) fn cases(facts: &Facts<'_>) -> BTreeMap<u32, Case> {
     let mut cases: BTreeMap<u32, Case> = BTreeMap::new();
     let mut places: BTreeMap<u64, (u32, usize)> = BTreeMap::new();
-    // Whom an operator's markers are for, and where.
+    // The producer ids and partitions for which an operator sent markers.
     let mut marked: BTreeSet<(i64, Part)> = BTreeSet::new();
-    // What each client sent over the connection that it has.
+    // The requests that each client sent on its current connection.
     let mut sent: BTreeMap<ClientId, (u64, Vec<(u32, usize)>)> = BTreeMap::new();
     for entry in &facts.history.entries {
         let at_us = entry.at_us;
@@ -102,17 +102,19 @@ pub(super) fn cases(facts: &Facts<'_>) -> BTreeMap<u32, Case> {
     cases
 }
 
-/// Something happened to the broker, and so to every id.
+/// Adds a broker-wide event to the history of every id.
 fn happened(cases: &mut BTreeMap<u32, Case>, at_us: u64, step: Step) {
     cases.values_mut().for_each(|case| case.steps.push((at_us, step)));
 }
 
-/// What had to be written, and was, is as good an answer as any other, whoever gives it.
+/// Returns whether the response implies a successful log write. Such a response is valid even from
+/// a replaced coordinator.
 const fn was_written(asking: &Asking, code: i16) -> bool {
     code == 0 && matches!(asking.ask, TxnAsk::Init { .. })
 }
 
-/// Whether a batch may have been refused for a marker that came while it waited for its verification.
+/// Returns whether a batch may have been rejected because a marker arrived while it awaited
+/// verification.
 fn may_be_spoilt(asking: &Asking, code: i16, marked: &BTreeSet<(i64, Part)>) -> bool {
     let TxnAsk::Produce { part: Some(part), adds: false } = asking.ask else { return false };
     code == INVALID_TXN_STATE && marked.contains(&(asking.pid, part))

@@ -1,25 +1,27 @@
-//! O13: every answer of a transaction coordinator is one that a sequential one could have given.
+//! O13: a sequential transaction coordinator could have returned every response (linearizability).
 //!
-//! For each transactional id the set of states that the coordinator may be in is followed through
-//! the history ([`state`]). A request changes the state once, at some time between its sending and
-//! its answer; one that is never answered, or whose answer leaves it open, may do so at any time
-//! from its sending on. Markers get written and overdue transactions are aborted at any time. An
-//! answer that no possible state explains is a violation: a sole owner that is fenced, a repeat of
-//! EndTxn that is refused, a partition that was added and is not known.
+//! For each transactional id, the oracle tracks the set of possible coordinator states through the
+//! history ([`state`]). A request changes the state once, at some time between being sent and its
+//! response. A request without a response, or whose response leaves the outcome unknown, may take
+//! effect at any time after it is sent. Marker writes and timeout aborts can happen at any time. A
+//! response that no possible state explains is a violation. Examples: the only producer is fenced,
+//! a retried EndTxn is rejected, or an added partition is missing from the transaction.
 //!
-//! # What may still happen
-//! * A request that the protocol protects (see the fault model) may arrive at any time. Another one
-//!   not after its sender went on over another connection, once a later request succeeded.
-//! * An error code such as NOT_COORDINATOR leaves open whether the request was done before it. What
-//!   was written in part may turn up when the node dies, for nothing need be written over it.
-//! * A wall clock that jumped may abort any open transaction after a restart.
-//! * One of several brokers does not say that a partition is in a transaction while another transition
-//!   is on its way, which may never arrive.
-//! * An operator's marker that arrives while a batch waits for its verification has the batch refused
+//! # Allowed behaviour
+//! * A request that the protocol protects against delay (see the fault model) may arrive at any
+//!   time. Any other request cannot arrive after its sender has switched connections and a later
+//!   request has succeeded.
+//! * An error such as NOT_COORDINATOR leaves it unknown whether the request was applied. A partial
+//!   write may reappear after a crash, because nothing necessarily overwrites it.
+//! * After a wall clock jump and a restart, any open transaction may time out.
+//! * A clustered coordinator does not confirm that a partition is in a transaction while another
+//!   transition is pending, even if that transition never completes.
+//! * If an operator's marker arrives while a batch awaits verification, the batch is rejected
 //!   (`docs/protocol.md` §7.6).
-//! * What a coordinator answers that is replaced and has not heard of it is no answer: it is as of
-//!   then, or was done before.
-//! * Where the states are too many, an id is not judged until it is given to a producer again.
+//! * A response from a coordinator that was replaced and does not know it yet is treated as an
+//!   unknown outcome. It reflects either stale state or a change that was applied earlier.
+//! * If there are too many possible states, the id is not checked until its next successful
+//!   InitProducerId.
 
 mod cases;
 mod request;
@@ -48,7 +50,8 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// The levels that transaction.version may have had; any where none is said.
+/// Returns the levels that transaction.version may have had: all levels if the history records
+/// none.
 fn levels(facts: &Facts<'_>) -> Levels {
     let said = facts.history.entries.iter().filter_map(|entry| match entry.event {
         Event::Level { level } => Some(level),

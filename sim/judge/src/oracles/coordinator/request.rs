@@ -1,31 +1,32 @@
-//! A request about a transaction, and what its answer says of it.
+//! A transactional request, and what its response implies about its effect.
 
 use super::state::{Asking, Reply};
 use crate::history::{ClientId, TxnAsk};
 
-/// A request and what became of it.
+/// A request and its outcome.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) asking: Asking,
     pub(super) client: ClientId,
     pub(super) asked_us: u64,
     pub(super) answered: Option<(u64, Reply)>,
-    /// What somebody told who was replaced: so it was, if this was done.
+    /// A successful response from a replaced coordinator. If the request was applied, this was its
+    /// result.
     pub(super) rumour: Option<Reply>,
-    /// When its sender went on over another connection.
+    /// When the sender switched to another connection.
     pub(super) given_up_us: u64,
-    /// It never reached the broker.
+    /// Whether the request never reached the broker.
     pub(super) lost: bool,
 }
 
-/// What an answer says about a request.
+/// The effect of a request, as implied by its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Means {
-    /// It was done, or refused, once before the answer.
+    /// The request was applied or rejected exactly once, before the response.
     Decided,
-    /// It may have been done, or may yet be.
+    /// The request may have been applied, or may still be applied later.
     Open,
-    /// It changed nothing, for a reason that is not judged.
+    /// The request changed nothing, for a reason that is not checked.
     Nothing,
 }
 
@@ -36,11 +37,13 @@ impl Request {
         }
         let data = matches!(self.asking.ask, TxnAsk::Produce { .. } | TxnAsk::CommitOffsets { .. });
         match self.answered.map_or(7, |(_, reply)| reply.code) {
-            // Data that was taken, or refused for reasons of its own, may have added its partition.
+            // A write that was accepted, or rejected for an unrelated reason, may have added its
+            // partition.
             0 if data => Means::Open,
             0 | 47..=49 | 51 | 90 => Means::Decided,
             120 if data => Means::Decided,
-            // Unknown partitions beside known ones, and a version that the cluster does not have.
+            // The request included unknown partitions, or used a version that the cluster does not
+            // support.
             3 | 35 | 55 if !data => Means::Nothing,
             7 | 13..=16 | 19 | 20 | 56 => Means::Open,
             _ if data => Means::Open,
@@ -48,7 +51,7 @@ impl Request {
         }
     }
 
-    /// Whether it may still arrive when its sender went on elsewhere.
+    /// Returns whether the request may still arrive after its sender has switched connections.
     pub(super) const fn is_protected(&self) -> bool {
         match self.asking.ask {
             TxnAsk::Init { .. } | TxnAsk::Produce { .. } => true,
@@ -69,7 +72,8 @@ impl Request {
         matches!(self.asking.ask, TxnAsk::Produce { .. } | TxnAsk::CommitOffsets { .. })
     }
 
-    /// An InitProducerId that names no producer: each one raises the epoch.
+    /// Returns whether this is an InitProducerId without a producer id. Each such request bumps the
+    /// epoch.
     pub(super) const fn is_bare_init(&self) -> bool {
         matches!(self.asking.ask, TxnAsk::Init { .. }) && self.asking.pid < 0
     }

@@ -1,8 +1,8 @@
-//! A set of few things, which is copied and compared all the time.
+//! A small set that is cheap to clone and compare.
 
 use std::fmt;
 
-/// A set as an ascending list: copying and comparing it is one pass over it.
+/// A set stored as a sorted vector, so that cloning or comparing it takes one pass.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SmallSet<T>(Vec<T>);
 
@@ -21,7 +21,7 @@ impl<T: Ord> SmallSet<T> {
         }
     }
 
-    /// Whether it was there.
+    /// Removes an item and returns whether it was present.
     pub(super) fn remove(&mut self, item: &T) -> bool {
         let place = self.0.binary_search(item);
         if let Ok(place) = place {
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_things_are_there_once_and_in_order() {
+    fn items_are_unique_and_sorted() {
         let mut set = SmallSet::new();
         set.extend([3, 1, 2, 1]);
         assert_eq!(format!("{set:?}"), "{1, 2, 3}");

@@ -1,47 +1,47 @@
-//! One transactional id as its coordinator may have it, and what each request makes of it: the
-//! tables of `docs/protocol.md` §3.3 (InitProducerId), §4.2.1 (adding), §4.4.1 and §4.4.2 (EndTxn),
-//! and §3.4 (fencing).
+//! A model of the coordinator's state for one transactional id, and of each request's effect on it.
+//! It follows the tables in `docs/protocol.md` §3.3 (InitProducerId), §4.2.1 (adding partitions),
+//! §4.4.1 and §4.4.2 (EndTxn), and §3.4 (fencing).
 //!
 //! # Rules
-//! * What the observer cannot know is not in here, or allowed both ways: the level of
-//!   transaction.version, the epoch that a repeated InitProducerId is recognised by (forgotten at
-//!   a restart), and whether an abort is remembered as the coordinator's own.
-//! * A partition is `held` when an answer said so; that one is not held means nothing.
+//! * State that a client cannot observe is either omitted or allowed to have any value: the level
+//!   of transaction.version, the epoch that identifies a retried InitProducerId (lost on restart),
+//!   and whether the coordinator remembers that it initiated an abort.
+//! * A partition is in `added` once a response has confirmed it. Its absence proves nothing.
 
 use super::small_set::SmallSet;
 use crate::history::TxnAsk;
 
 /// No producer id.
 pub(super) const NO_PID: i64 = -1;
-/// A producer id that nobody was told yet.
+/// A producer id that no response has revealed yet.
 pub(super) const UNTOLD_PID: i64 = -2;
-/// From this epoch on a producer id is replaced.
+/// The epoch at which a producer id is exhausted and gets replaced.
 const EXHAUSTED: i16 = i16::MAX - 1;
 
-/// Where the transaction at hand is.
+/// The state of the current transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     /// The id was never used.
     Unknown,
     Empty,
     Ongoing,
-    /// The decision is written: commit, or else abort.
+    /// The decision is written: true for a commit, false for an abort.
     Prepared(bool),
     Complete(bool),
 }
 
-/// Who ended the last transaction, which says how its end may be repeated.
+/// How the last transaction ended, which determines how a retried EndTxn is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum EndedBy {
-    /// EndTxn v0 to v4: the epoch stays.
+    /// EndTxn v0 to v4, which keeps the epoch.
     Classic,
-    /// EndTxn v5: the epoch goes up.
+    /// EndTxn v5, which bumps the epoch.
     Bumped,
-    /// A fence or a timeout: the epoch goes up.
+    /// Fencing or a timeout, which bumps the epoch.
     Coordinator,
 }
 
-/// What a transaction holds: a partition of the clients' topic, or a group's offsets.
+/// A participant in a transaction: a partition of the workload topic, or a group's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Target {
     Part(u16),
@@ -54,16 +54,17 @@ pub(super) struct State {
     pub(super) phase: Phase,
     pub(super) pid: i64,
     pub(super) epoch: i16,
-    /// A bare repeat of the InitProducerId that raised this epoch may be answered as the first.
+    /// The epoch before the last bump. A retry of the InitProducerId that bumped it may get the
+    /// same response again.
     last_epoch: i16,
     previous_pid: i64,
-    /// The producer id that follows when the transaction is complete.
+    /// The producer id that takes effect when the transaction completes.
     next_pid: i64,
     ended_by: EndedBy,
     pub(super) held: SmallSet<Target>,
-    /// Requests still to be answered that have been done.
+    /// Requests that have been applied but whose response has not arrived yet.
     pub(super) done: SmallSet<usize>,
-    /// How many of the InitProducerIds that are never answered have been done.
+    /// The number of InitProducerId requests with an unknown outcome that have been applied.
     pub(super) inits_done: usize,
 }
 
@@ -76,7 +77,7 @@ pub(super) struct Levels {
 }
 
 impl Levels {
-    /// These; any where none is said.
+    /// Returns the given levels, or all levels if none is given.
     pub(super) fn of(said: impl Iterator<Item = i16>) -> Self {
         let said: Vec<i16> = said.collect();
         let may_be = |level| said.is_empty() || said.contains(&level);
@@ -88,7 +89,7 @@ impl Levels {
     }
 }
 
-/// What is answered: the error code, and where it is told the producer id and epoch.
+/// A response: the error code and, if returned, the producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
     pub(super) code: i16,
@@ -96,7 +97,7 @@ pub(super) struct Reply {
     pub(super) epoch: i16,
 }
 
-/// A request, as far as the coordinator minds.
+/// The fields of a request that matter to the coordinator.
 #[derive(Clone, Debug)]
 pub(super) struct Asking {
     pub(super) ask: TxnAsk,
@@ -104,7 +105,7 @@ pub(super) struct Asking {
     pub(super) epoch: i16,
 }
 
-/// What may come of a request: the state after it if that is another one, and the answer.
+/// The possible results of a request. Each has the next state, if it changed, and the response.
 pub(super) type Outcomes = Vec<(Option<State>, Reply)>;
 
 const OK: i16 = 0;
@@ -120,13 +121,13 @@ const fn refused(code: i16) -> Reply {
     Reply { code, pid: NO_PID, epoch: -1 }
 }
 
-/// Nothing changes, and this is the answer.
+/// Returns a single result with this error code and no state change.
 fn refuse(code: i16) -> Outcomes {
     vec![(None, refused(code))]
 }
 
 impl State {
-    /// An id that was never used.
+    /// Returns the state of an id that was never used.
     pub(super) fn unknown() -> Self {
         Self {
             phase: Phase::Unknown,
@@ -142,7 +143,8 @@ impl State {
         }
     }
 
-    /// An id that was just given to a producer, who named itself so before.
+    /// Returns the state right after an InitProducerId that carried the given previous producer id
+    /// and epoch.
     pub(super) fn initialized(
         (pid, epoch): (i64, i16),
         (previous_pid, last_epoch): (i64, i16),
@@ -150,7 +152,7 @@ impl State {
         Self { phase: Phase::Empty, pid, epoch, last_epoch, previous_pid, ..Self::unknown() }
     }
 
-    /// Whether a request names the producer in force.
+    /// Returns whether a request carries the current producer id and epoch.
     pub(super) const fn is_current(&self, asking: &Asking) -> bool {
         self.pid == asking.pid && self.epoch == asking.epoch
     }
@@ -159,7 +161,7 @@ impl State {
         Self { phase, previous_pid: self.pid, ..self.clone() }
     }
 
-    /// All markers are written.
+    /// Returns the state after all markers are written.
     pub(super) fn completed(&self) -> Option<Self> {
         let Phase::Prepared(commit) = self.phase else { return None };
         let mut next = self.step(Phase::Complete(commit));
@@ -171,7 +173,8 @@ impl State {
         Some(next)
     }
 
-    /// With the epoch moved, if the transaction is over and this is the producer id.
+    /// Returns the state with the given epoch, if no transaction is open and the producer id
+    /// matches.
     pub(super) fn aged(mut self, pid: i64, epoch: i16) -> Option<Self> {
         let is_over = matches!(self.phase, Phase::Empty | Phase::Complete(_));
         let is_it = is_over && (self.pid == pid || self.pid == UNTOLD_PID);
@@ -179,8 +182,8 @@ impl State {
         is_it.then_some(self)
     }
 
-    /// The coordinator aborts the open transaction on its own account. With transaction.version 2
-    /// the producer id is replaced at the end of its epochs, below it is not.
+    /// Returns the states after the coordinator aborts the open transaction itself. With
+    /// transaction.version 2 an exhausted producer id is replaced. At lower levels it is not.
     pub(super) fn fenced(&self, levels: Levels) -> Vec<Self> {
         let mut next = self.step(Phase::Prepared(false));
         next.epoch = self.epoch.saturating_add(1);
@@ -199,8 +202,8 @@ impl State {
         all
     }
 
-    /// Everything that may come of a request. `pending` says that another transition may be under
-    /// way, which most requests are not to meet.
+    /// Returns all possible results of a request. `pending` means that another transition may be in
+    /// progress, in which case most requests may fail with CONCURRENT_TRANSACTIONS.
     pub(super) fn outcomes(&self, asking: &Asking, pending: bool, levels: Levels) -> Outcomes {
         let mut all = match &asking.ask {
             TxnAsk::Init { .. } => self.init(asking, levels),
@@ -223,7 +226,7 @@ impl State {
         all
     }
 
-    /// Spec 3.3.
+    /// Handles InitProducerId (`docs/protocol.md` §3.3).
     fn init(&self, asking: &Asking, levels: Levels) -> Outcomes {
         let expected = (asking.pid >= 0).then_some((asking.pid, asking.epoch));
         if self.phase == Phase::Unknown {
@@ -245,7 +248,7 @@ impl State {
         }
     }
 
-    /// An id without an open transaction is given to a producer.
+    /// Handles InitProducerId for an id without an open transaction.
     fn renewed(&self, expected: Option<i16>, levels: Levels) -> Outcomes {
         let given = |pid, epoch, last_epoch| {
             let next =
@@ -261,7 +264,7 @@ impl State {
             Some(epoch) if epoch == self.epoch => {
                 vec![given(self.pid, self.epoch + 1, self.epoch)]
             }
-            // A repeat changes nothing. At level 0 a restart forgets the last epoch.
+            // A retry changes nothing. At level 0 the last epoch is lost on restart.
             Some(epoch) if epoch == self.last_epoch => {
                 let previous_pid = self.previous_pid;
                 let (again, reply) = given(self.pid, self.epoch, epoch);
@@ -276,7 +279,7 @@ impl State {
         }
     }
 
-    /// Spec 4.2.1.
+    /// Handles adding partitions or offsets (`docs/protocol.md` §4.2.1).
     fn add(&self, asking: &Asking, targets: impl IntoIterator<Item = Target>) -> Outcomes {
         if self.phase == Phase::Unknown || self.pid != asking.pid {
             return refuse(INVALID_PRODUCER_ID_MAPPING);
@@ -296,7 +299,7 @@ impl State {
         Self { ended_by, next_pid: NO_PID, ..self.step(Phase::Prepared(commit)) }
     }
 
-    /// Spec 4.4.1.
+    /// Handles EndTxn v0 to v4 (`docs/protocol.md` §4.4.1).
     fn end_classic(&self, asking: &Asking, commit: bool) -> Outcomes {
         if self.phase == Phase::Unknown || self.pid != asking.pid {
             return refuse(INVALID_PRODUCER_ID_MAPPING);
@@ -312,7 +315,7 @@ impl State {
         }
     }
 
-    /// Spec 4.4.2.
+    /// Handles EndTxn v5 (`docs/protocol.md` §4.4.2).
     fn end_bumped(&self, asking: &Asking, commit: bool, levels: Levels) -> Outcomes {
         let overflowed =
             self.previous_pid == asking.pid && asking.epoch == EXHAUSTED && self.epoch == 0;
@@ -335,13 +338,15 @@ impl State {
             _ => refuse(PRODUCER_FENCED),
         };
         if levels.zero && overflowed {
-            // Records have no room for it there: a restart forgets it (KAFKA-20357, known-limits).
+            // At level 0 the log record has no field for the previous producer id, so it is lost on
+            // restart (KAFKA-20357, `docs/manual/known-limits.md`).
             all.extend(refuse(INVALID_PRODUCER_ID_MAPPING));
         }
         let by_itself = self.ended_by == EndedBy::Coordinator;
         if by_itself && repeats && matches!(self.phase, Phase::Prepared(_) | Phase::Complete(_)) {
             if !levels.only_two() {
-                // It is no repeat there, and who gave up is forgotten at a restart.
+                // Below level 2 this does not count as a retry, and the coordinator forgets on
+                // restart that it initiated the abort.
                 all.extend(refuse(PRODUCER_FENCED));
             } else if commit && raised {
                 all = refuse(PRODUCER_FENCED);
@@ -350,7 +355,7 @@ impl State {
         all
     }
 
-    /// An EndTxn v5 that is carried out.
+    /// Applies an EndTxn v5 request.
     fn ends(&self, commit: bool, levels: Levels) -> Outcomes {
         if !levels.two {
             return Vec::new();
@@ -369,13 +374,13 @@ impl State {
         vec![(Some(next), reply)]
     }
 
-    /// A coordinator that may have been replaced does not promise anything from memory while another
-    /// transition is pending.
+    /// Returns the result from a coordinator that may have been replaced: it does not respond from
+    /// memory while another transition is pending.
     pub(super) const fn unconfirmed() -> (Option<Self>, Reply) {
         (None, refused(CONCURRENT_TRANSACTIONS))
     }
 
-    /// Why a batch or an offset of a transaction may be refused.
+    /// Returns the errors with which a transactional batch or offset commit may be rejected.
     fn verify(&self, asking: &Asking) -> Outcomes {
         let target = match asking.ask {
             TxnAsk::Produce { part, .. } => part.map(Target::Part),
@@ -396,14 +401,14 @@ impl State {
         why.into_iter().filter(|(_, may)| *may).flat_map(|(code, _)| refuse(code)).collect()
     }
 
-    /// A leader has the coordinator add a partition.
+    /// Returns the state after a leader's implicit add opens a transaction, if it can.
     pub(super) fn opened_for(&self, asking: &Asking) -> Option<Self> {
         let opens = matches!(self.phase, Phase::Empty | Phase::Complete(_));
         (opens && self.is_current(asking)).then(|| self.step(Phase::Ongoing))
     }
 
-    /// Whether a batch or offset that adds its partition can have been taken; with the partition
-    /// held if so.
+    /// Returns the state with the partition added, or `None` if a write that implicitly adds its
+    /// partition cannot have been accepted in this state.
     pub(super) fn after_taking(mut self, asking: &Asking) -> Option<Self> {
         let target = match asking.ask {
             TxnAsk::Produce { part, .. } => part.map(Target::Part),
@@ -421,8 +426,8 @@ impl State {
         Some(self)
     }
 
-    /// The state after a request (this one, when it changed nothing), if `reply` is what was
-    /// answered: that may tell what the producer id is.
+    /// Returns the state after a request (this state if it changed nothing), provided that the
+    /// modelled `reply` matches the observed response. The response may reveal the producer id.
     pub(super) fn told(&self, after: Option<Self>, reply: Reply, told: Reply) -> Option<Self> {
         let tells = reply.pid == UNTOLD_PID;
         let fits =

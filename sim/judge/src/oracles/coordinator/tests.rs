@@ -1,4 +1,4 @@
-//! Histories of one transactional id that a sequential coordinator explains, and that none does.
+//! Linearizable and non-linearizable histories of one transactional id.
 
 use crate::history::{Event, History, TxnAsk};
 use crate::oracles::judge;
@@ -23,25 +23,25 @@ const A0: (i64, i16) = (7, 0);
 const A1: (i64, i16) = (7, 1);
 const A2: (i64, i16) = (7, 2);
 
-/// A line of a history.
+/// One step of a test history.
 #[derive(Clone, Debug)]
 enum Line {
-    /// Asked as this producer and answered: code, and what the answer tells.
+    /// A request with the producer that sent it, the error code, and the producer in the response.
     Ask(TxnAsk, (i64, i16), i16, (i64, i16)),
-    /// Asked by another client.
+    /// The same, sent by another client.
     Other(TxnAsk, (i64, i16), i16, (i64, i16)),
-    /// Asked, never answered, and the connection given up.
+    /// A request without a response. The client abandons the connection.
     Lost(TxnAsk, (i64, i16)),
-    /// So many ms pass.
+    /// A delay, in milliseconds.
     Wait(u64),
     Jump,
-    /// The epoch is another one from here on.
+    /// The harness changes the epoch.
     Moved((i64, i16)),
     Crash,
 }
 use Line::{Ask, Crash, Jump, Lost, Moved, Other, Wait};
 
-/// Asked and answered without more than a code.
+/// Returns a request whose response has only an error code.
 fn told(ask: TxnAsk, who: (i64, i16), code: i16) -> Line {
     Ask(ask, who, code, NOBODY)
 }
@@ -93,12 +93,12 @@ fn explained(lines: &[Line]) -> bool {
     judge(&history(lines)).is_empty()
 }
 
-/// A producer of old that has begun a transaction.
+/// Returns the steps in which a pre-KIP-890 producer begins a transaction.
 fn begun() -> Vec<Line> {
     vec![Ask(INIT, NOBODY, 0, A0), told(add(), A0, 0)]
 }
 
-/// A version 2 producer that has begun a transaction.
+/// Returns the steps in which a transaction.version 2 producer begins a transaction.
 fn begun_v2() -> Vec<Line> {
     vec![Ask(INIT, NOBODY, 0, A0), told(PRODUCE, A0, 0)]
 }
@@ -109,38 +109,38 @@ fn after(mut before: Vec<Line>, lines: impl IntoIterator<Item = Line>) -> Vec<Li
 }
 
 #[test]
-fn what_a_coordinator_may_answer_is_explained() {
+fn valid_coordinator_responses_are_accepted() {
     let table: Vec<(&str, Vec<Line>)> = vec![
-        ("a commit", after(begun(), [told(COMMIT, A0, 0)])),
-        ("its repeat", after(begun(), [told(COMMIT, A0, 0), told(COMMIT, A0, 0)])),
-        ("markers are out", after(begun(), [told(COMMIT, A0, 0), told(add(), A0, 51)])),
-        ("the next transaction", after(begun(), [told(COMMIT, A0, 0), told(add(), A0, 0)])),
+        ("commit", after(begun(), [told(COMMIT, A0, 0)])),
+        ("retried commit", after(begun(), [told(COMMIT, A0, 0), told(COMMIT, A0, 0)])),
+        ("markers in flight", after(begun(), [told(COMMIT, A0, 0), told(add(), A0, 51)])),
+        ("next transaction", after(begun(), [told(COMMIT, A0, 0), told(add(), A0, 0)])),
         (
-            "the answer was lost",
+            "lost response",
             after(begun(), [Lost(COMMIT, A0), told(COMMIT, A0, 51), told(COMMIT, A0, 0)]),
         ),
-        ("a v5 end", after(begun_v2(), [Ask(COMMIT_V5, A0, 0, A1)])),
-        ("its repeat, v5", after(begun_v2(), [Lost(COMMIT_V5, A0), Ask(COMMIT_V5, A0, 0, A1)])),
-        ("an empty abort", vec![Ask(INIT, NOBODY, 0, A0), Ask(ABORT_V5, A0, 0, A1)]),
+        ("EndTxn v5", after(begun_v2(), [Ask(COMMIT_V5, A0, 0, A1)])),
+        ("retried EndTxn v5", after(begun_v2(), [Lost(COMMIT_V5, A0), Ask(COMMIT_V5, A0, 0, A1)])),
+        ("abort of an empty transaction", vec![Ask(INIT, NOBODY, 0, A0), Ask(ABORT_V5, A0, 0, A1)]),
         (
-            "a new owner",
+            "new producer instance",
             after(
                 begun(),
                 [Other(INIT, NOBODY, 51, NOBODY), Other(INIT, NOBODY, 0, A2), told(COMMIT, A0, 90)],
             ),
         ),
-        ("a timeout", after(begun(), [Wait(3_100), told(COMMIT, A0, 90)])),
+        ("transaction timeout", after(begun(), [Wait(3_100), told(COMMIT, A0, 90)])),
         (
-            "a timeout before its time, after a jump and a restart",
+            "early timeout after a clock jump and a restart",
             after(begun(), [Jump, Crash, told(COMMIT, A0, 90)]),
         ),
         (
-            "an Init that was lost fences",
+            "lost InitProducerId fences the producer",
             after(begun(), [Lost(INIT, NOBODY), told(COMMIT, A0, 90)]),
         ),
-        ("a failed write turns up", after(begun(), [told(COMMIT, A0, 16), told(COMMIT, A0, 0)])),
+        ("failed write takes effect", after(begun(), [told(COMMIT, A0, 16), told(COMMIT, A0, 0)])),
         (
-            "a failed write turns up after it was refused",
+            "failed write takes effect after a crash",
             after(
                 begun(),
                 [
@@ -152,17 +152,20 @@ fn what_a_coordinator_may_answer_is_explained() {
                 ],
             ),
         ),
-        ("a failed write is gone", after(begun(), [told(COMMIT, A0, 16), told(add(), A0, 0)])),
+        ("failed write has no effect", after(begun(), [told(COMMIT, A0, 16), told(add(), A0, 0)])),
         ("offsets", after(begun(), [told(ADD_OFFSETS, A0, 0), told(OFFSETS, A0, 0)])),
-        ("offsets that were never added", after(begun(), [told(OFFSETS, A0, 48)])),
-        ("a bump", vec![Ask(INIT, NOBODY, 0, A0), Ask(INIT, A0, 0, A1)]),
-        ("a repeated bump", vec![Ask(INIT, NOBODY, 0, A0), Lost(INIT, A0), Ask(INIT, A0, 0, A1)]),
+        ("offset commit without AddOffsetsToTxn", after(begun(), [told(OFFSETS, A0, 48)])),
+        ("epoch bump", vec![Ask(INIT, NOBODY, 0, A0), Ask(INIT, A0, 0, A1)]),
         (
-            "a bump repeated after a restart",
+            "retried epoch bump",
+            vec![Ask(INIT, NOBODY, 0, A0), Lost(INIT, A0), Ask(INIT, A0, 0, A1)],
+        ),
+        (
+            "epoch bump retried after a restart",
             vec![Ask(INIT, NOBODY, 0, A0), Lost(INIT, A0), told(INIT, A0, 90)],
         ),
         (
-            "epochs were moved",
+            "epoch exhaustion",
             vec![Ask(INIT, NOBODY, 0, A0), Moved((7, 32_766)), Ask(INIT, NOBODY, 0, (9, 0))],
         ),
     ];
@@ -172,46 +175,61 @@ fn what_a_coordinator_may_answer_is_explained() {
 }
 
 #[test]
-fn what_no_coordinator_answers_is_not_explained() {
+fn invalid_coordinator_responses_are_reported() {
     let table: Vec<(&str, Vec<Line>)> = vec![
-        ("a commit that was open is refused", after(begun(), [told(COMMIT, A0, 48)])),
-        ("a repeat is refused", after(begun(), [told(COMMIT, A0, 0), told(COMMIT, A0, 48)])),
-        ("the other decision is taken", after(begun(), [told(COMMIT, A0, 0), told(ABORT, A0, 0)])),
-        ("a sole owner is fenced", after(begun(), [told(COMMIT, A0, 90)])),
-        ("a jump of the clock fences it", after(begun(), [Jump, told(COMMIT, A0, 90)])),
-        ("a sole owner is unknown", after(begun(), [told(COMMIT, A0, 49)])),
-        ("nothing is under way", after(begun(), [told(add(), A0, 51)])),
+        ("commit of an open transaction is rejected", after(begun(), [told(COMMIT, A0, 48)])),
+        ("retried commit is rejected", after(begun(), [told(COMMIT, A0, 0), told(COMMIT, A0, 48)])),
         (
-            "one that was fenced is served",
+            "abort succeeds after a commit",
+            after(begun(), [told(COMMIT, A0, 0), told(ABORT, A0, 0)]),
+        ),
+        ("only producer is fenced", after(begun(), [told(COMMIT, A0, 90)])),
+        (
+            "clock jump without a restart fences the producer",
+            after(begun(), [Jump, told(COMMIT, A0, 90)]),
+        ),
+        ("only producer is unknown", after(begun(), [told(COMMIT, A0, 49)])),
+        (
+            "CONCURRENT_TRANSACTIONS without a pending transition",
+            after(begun(), [told(add(), A0, 51)]),
+        ),
+        (
+            "fenced producer is served",
             after(
                 begun(),
                 [Other(INIT, NOBODY, 51, NOBODY), Other(INIT, NOBODY, 0, A2), told(add(), A0, 0)],
             ),
         ),
-        ("an open transaction is given away", after(begun(), [Other(INIT, NOBODY, 0, A1)])),
-        ("an epoch is given twice", vec![Ask(INIT, NOBODY, 0, A0), Other(INIT, NOBODY, 0, A0)]),
-        ("an epoch is left out", vec![Ask(INIT, NOBODY, 0, A0), Other(INIT, NOBODY, 0, A2)]),
         (
-            "the producer id changes before its time",
+            "InitProducerId succeeds during an open transaction",
+            after(begun(), [Other(INIT, NOBODY, 0, A1)]),
+        ),
+        ("epoch is returned twice", vec![Ask(INIT, NOBODY, 0, A0), Other(INIT, NOBODY, 0, A0)]),
+        ("epoch is skipped", vec![Ask(INIT, NOBODY, 0, A0), Other(INIT, NOBODY, 0, A2)]),
+        (
+            "producer id changes before epoch exhaustion",
             vec![Ask(INIT, NOBODY, 0, A0), Other(INIT, NOBODY, 0, (8, 0))],
         ),
-        ("a v5 end keeps its epoch", after(begun_v2(), [Ask(COMMIT_V5, A0, 0, A0)])),
+        ("EndTxn v5 does not bump the epoch", after(begun_v2(), [Ask(COMMIT_V5, A0, 0, A0)])),
         (
-            "a v5 repeat is fenced",
+            "retried EndTxn v5 is fenced",
             after(begun_v2(), [Ask(COMMIT_V5, A0, 0, A1), Ask(COMMIT_V5, A0, 90, NOBODY)]),
         ),
-        ("an empty commit", vec![Ask(INIT, NOBODY, 0, A0), Ask(COMMIT_V5, A0, 0, A1)]),
         (
-            "data was taken and the commit says it was not",
+            "commit of an empty transaction succeeds",
+            vec![Ask(INIT, NOBODY, 0, A0), Ask(COMMIT_V5, A0, 0, A1)],
+        ),
+        (
+            "commit is rejected after an accepted batch",
             after(begun_v2(), [Ask(COMMIT_V5, A0, 48, NOBODY)]),
         ),
         (
-            "offsets were added and are not known",
+            "offset commit is rejected after AddOffsetsToTxn",
             after(begun(), [told(ADD_OFFSETS, A0, 0), told(OFFSETS, A0, 48)]),
         ),
-        ("a batch of a sole owner is fenced", after(begun_v2(), [told(PRODUCE, A0, 47)])),
+        ("batch of the only producer is fenced", after(begun_v2(), [told(PRODUCE, A0, 47)])),
         (
-            "a fence that failed has raised the epoch",
+            "failed fencing bumped the epoch",
             after(
                 begun(),
                 [
@@ -222,7 +240,7 @@ fn what_no_coordinator_answers_is_not_explained() {
             ),
         ),
         (
-            "a late End of old, settled by what came after it",
+            "delayed pre-v5 EndTxn takes effect after later requests succeeded",
             after(
                 begun(),
                 [
@@ -241,7 +259,7 @@ fn what_no_coordinator_answers_is_not_explained() {
     }
 }
 
-/// The answer to the last request is one of a coordinator that was replaced.
+/// Marks the last response as coming from a replaced coordinator.
 fn of_old(mut history: History) -> History {
     let answers = history.entries.iter_mut().rev();
     for entry in answers {
@@ -254,21 +272,24 @@ fn of_old(mut history: History) -> History {
 }
 
 #[test]
-fn a_coordinator_that_was_replaced_answers_as_of_then_and_binds_nobody() {
-    // It knows nothing of the owner that the next coordinator was asked by.
+fn stale_response_from_replaced_coordinator_is_allowed() {
+    // The replaced coordinator does not know about the producer that contacted its successor.
     let lines = after(begun(), [Ask(INIT, NOBODY, 51, NOBODY), told(add(), A0, 0)]);
     assert!(!explained(&lines));
     assert!(judge(&of_old(history(&lines))).is_empty());
-    // But what it says that it has written was written.
+    // A response that implies a successful write is still checked.
     let lines = after(begun(), [told(COMMIT, A0, 0), Ask(INIT, NOBODY, 0, (9, 0))]);
     assert!(!judge(&of_old(history(&lines))).is_empty());
 }
 
 #[test]
-fn one_of_several_coordinators_promises_nothing_while_a_transition_may_never_arrive() {
+fn clustered_coordinator_may_reject_verification_during_pending_transition() {
     let batch = TxnAsk::Produce { part: Some(0), adds: false };
     let refused = after(begun(), [Wait(3_100), told(batch, A0, 51), told(COMMIT, A0, 0)]);
-    assert!(!explained(&refused), "the timeout's abort was decided, or there was none");
+    assert!(
+        !explained(&refused),
+        "a standalone coordinator has either decided the timeout abort or not started it"
+    );
     let mut history = history(&refused);
     let said = Event::Members;
     history.entries.insert(0, crate::history::Entry { at_us: 0, client: 0, event: said });
@@ -276,7 +297,7 @@ fn one_of_several_coordinators_promises_nothing_while_a_transition_may_never_arr
 }
 
 #[test]
-fn a_batch_may_be_refused_while_an_operators_marker_is_on_its_way_to_its_partition() {
+fn batch_may_be_rejected_while_operator_marker_is_in_flight() {
     let batch = |part| TxnAsk::Produce { part: Some(part), adds: false };
     let refused = after(begun(), [told(batch(0), A0, 48)]);
     assert!(!explained(&refused));
@@ -289,7 +310,7 @@ fn a_batch_may_be_refused_while_an_operators_marker_is_on_its_way_to_its_partiti
 }
 
 #[test]
-fn epochs_that_were_moved_are_known() {
+fn epoch_change_by_harness_is_tracked() {
     let ended = after(begun(), [told(COMMIT, A0, 0)]);
     let moved = after(ended, [Moved((7, 32_764))]);
     assert!(explained(&after(moved.clone(), [Ask(INIT, NOBODY, 0, (7, 32_765))])));
@@ -299,17 +320,17 @@ fn epochs_that_were_moved_are_known() {
 }
 
 #[test]
-fn the_level_of_transaction_version_tells_what_may_be_answered() {
+fn allowed_responses_depend_on_transaction_version() {
     let exhausted = || after(begun(), [told(COMMIT, A0, 0), Moved((7, 32_766))]);
     let begun_again = after(exhausted(), [told(add(), (7, 32_766), 0)]);
     let fenced = after(begun_again, [Ask(INIT, NOBODY, 51, NOBODY), Wait(100)]);
     let kept = after(fenced, [Ask(INIT, NOBODY, 0, (9, 1))]);
-    // Only at level 2 is there another producer id, at epoch 0, when the transaction is over.
+    // Only level 2 switches to a new producer id, at epoch 0, when the transaction completes.
     assert!(explained_at(2, &kept));
     assert!(!explained_at(1, &kept));
 }
 
-/// Whether the lines are explained where transaction.version had no other level than this.
+/// Returns whether the steps are linearizable if transaction.version only ever had this level.
 fn explained_at(level: i16, lines: &[Line]) -> bool {
     let mut history = history(lines);
     let said = Event::Level { level };
@@ -318,7 +339,7 @@ fn explained_at(level: i16, lines: &[Line]) -> bool {
 }
 
 #[test]
-fn at_level_0_the_producer_id_before_a_rotation_may_be_forgotten() {
+fn previous_producer_id_may_be_forgotten_at_level_0() {
     let last = (7, 32_766);
     let exhausted = after(begun(), [told(COMMIT, A0, 0), Moved(last)]);
     let rotated = after(exhausted, [Ask(INIT, NOBODY, 0, (9, 0))]);

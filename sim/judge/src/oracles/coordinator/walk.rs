@@ -1,4 +1,4 @@
-//! A way through what happened to one transactional id, with all states that it may be in.
+//! Replays the history of one transactional id while tracking all of its possible states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,30 +7,31 @@ use super::request::{Means, Request};
 use super::state::{Levels, Phase, Reply, State};
 use crate::history::TxnAsk;
 
-/// More possible states than this are not followed.
+/// The maximum number of possible states to track.
 const MOST_STATES: usize = 300;
 
-/// The states an id may be in, each with when its transaction was begun at the earliest; `None`
-/// while that is not known.
+/// The possible states of an id, each with the earliest possible start time of its transaction.
+/// `None` while the states are unknown.
 type States = Option<BTreeMap<State, u64>>;
 
-/// A way through what happened to one id.
+/// The linearizability checker for one transactional id.
 pub(super) struct Walk<'c> {
     levels: Levels,
-    /// Whether the coordinator is one of several brokers.
+    /// Whether the coordinator runs in a cluster.
     members: bool,
     case: &'c Case,
     states: States,
-    /// Requests that may be done yet.
+    /// Requests that may still be applied.
     live: BTreeSet<usize>,
-    /// Requests that failed, and may turn up as done when the node comes back.
+    /// Failed requests whose writes may reappear when the node restarts.
     dormant: BTreeSet<usize>,
     jumped_us: Option<u64>,
-    /// The last jump before the node began to serve: only at a start do ages follow the wall clock.
+    /// The last clock jump before the node started serving. Transaction ages are derived from the
+    /// wall clock only at startup.
     misjudged_us: Option<u64>,
-    /// What was asked last.
+    /// The most recently sent request.
     newest: usize,
-    /// When the states were last unknown.
+    /// When the states last became unknown.
     unknown_since_us: u64,
     timeout_us: u64,
 }
@@ -53,12 +54,12 @@ impl<'c> Walk<'c> {
             misjudged_us: None,
             newest: 0,
             unknown_since_us: 0,
-            // The broker's clock counts milliseconds.
+            // The broker's clock has millisecond resolution.
             timeout_us: (timeout_ms * 1_000).saturating_sub(1_000),
         }
     }
 
-    /// The first answer that nothing explains, in words.
+    /// Returns a description of the first response that no possible state explains.
     pub(super) fn unexplained(mut self) -> Option<String> {
         for &(at_us, step) in &self.case.steps {
             match step {
@@ -76,7 +77,7 @@ impl<'c> Walk<'c> {
                 Step::Jumped => {
                     self.jumped_us = Some(at_us);
                     if self.members {
-                        // Another of them may take over, with a clock of its own.
+                        // Another broker may take over as coordinator and read its own clock.
                         self.misjudged_us = self.jumped_us;
                     }
                 }
@@ -111,7 +112,10 @@ impl<'c> Walk<'c> {
             let after = earliest(known.into_iter().filter_map(fits));
             if after.is_empty() {
                 return Some(format!(
-                    "at {at_us} us client {} was answered code {} ({} {}) to {:?} as producer {} epoch {}, asked at {} us, which nothing before explains; it may have been {before:?}",
+                    "at {at_us} us client {} got error code {} (producer {} epoch {}) for \
+                         {:?}, sent as producer {} epoch {} at {} us, but no sequential \
+                         coordinator could have returned that; possible states include \
+                         {before:?}",
                     request.client,
                     reply.code,
                     reply.pid,
@@ -138,7 +142,7 @@ impl<'c> Walk<'c> {
         None
     }
 
-    /// Nothing was known, and now a producer was told who it is.
+    /// Resumes tracking from a successful InitProducerId while the states are unknown.
     fn begin_again(&mut self, place: usize, reply: Reply) {
         if place != self.newest || self.case.requests[place].asked_us < self.unknown_since_us {
             return;
@@ -152,7 +156,7 @@ impl<'c> Walk<'c> {
         self.states = Some(BTreeMap::from([(state, 0)]));
     }
 
-    /// All that may have happened by now has.
+    /// Extends the states with every transition that may have happened by `at_us`.
     fn close(&mut self, at_us: u64) {
         if let Some(known) = core::mem::take(&mut self.states) {
             self.states = self.closed(at_us, known);
@@ -162,7 +166,7 @@ impl<'c> Walk<'c> {
         }
     }
 
-    /// The epoch of an id whose transaction is over was moved.
+    /// Applies an epoch change that the harness made while no transaction was open.
     fn moved(&mut self, at_us: u64, (pid, epoch): (i64, i16)) {
         self.close(at_us);
         let Some(known) = core::mem::take(&mut self.states) else { return };
@@ -171,7 +175,8 @@ impl<'c> Walk<'c> {
             Some((state, since))
         });
         let moved = earliest(moved);
-        // Of what was not to be told apart any more, a part may have been left out.
+        // The tracked states may be incomplete, so a mismatch makes them unknown instead of being a
+        // violation.
         if moved.is_empty() {
             self.unknown_since_us = at_us;
         } else {
@@ -179,7 +184,7 @@ impl<'c> Walk<'c> {
         }
     }
 
-    /// The node died: what it said had failed may be there when it comes back.
+    /// Handles a crash: writes that were reported as failed may reappear after the restart.
     fn crashed(&mut self, at_us: u64) {
         let dormant = core::mem::take(&mut self.dormant);
         if dormant.is_empty() {
@@ -201,7 +206,7 @@ impl<'c> Walk<'c> {
         }
     }
 
-    /// A request has no effect any more.
+    /// Handles a request that can no longer take effect.
     fn settled(&mut self, at_us: u64, place: usize) {
         let request = &self.case.requests[place];
         if request.means() == Means::Open && self.live.contains(&place) {
@@ -210,7 +215,7 @@ impl<'c> Walk<'c> {
         }
     }
 
-    /// These requests are not live any more.
+    /// Removes these requests from the live set.
     fn forget(&mut self, over: &BTreeSet<usize>) {
         self.live.retain(|place| !over.contains(place));
         let inits = over.iter().filter(|&&place| self.case.requests[place].is_bare_init()).count();
@@ -225,15 +230,15 @@ impl<'c> Walk<'c> {
         }
     }
 
-    /// A request that was asked at that time has succeeded: what was given up on by then, and
-    /// cannot arrive late, was done before or never will be.
+    /// Handles the success of a request sent at the given time. Requests that were abandoned by
+    /// then and cannot arrive late were either applied earlier or never will be.
     fn settle(&mut self, asked_us: u64) {
         let requests = &self.case.requests;
         let known = self.states.iter().flat_map(BTreeMap::keys);
         let oldest = known.map(|state| (state.pid, state.epoch)).min();
         let newest_pid = self.states.iter().flat_map(BTreeMap::keys).map(|state| state.pid).max();
         let is_over = |request: &Request| {
-            // Its epoch is gone.
+            // The request's epoch has been fenced.
             let fenced = oldest.is_some_and(|(pid, epoch)| {
                 request.asking.pid == pid && newest_pid == Some(pid) && request.asking.epoch < epoch
             });
@@ -247,7 +252,7 @@ impl<'c> Walk<'c> {
         self.forget(&over);
     }
 
-    /// All states that may be there by a point of time; `None` when they are too many.
+    /// Returns all states that are reachable by `now_us`, or `None` if there are too many.
     fn closed(&self, now_us: u64, known: BTreeMap<State, u64>) -> States {
         let mut all = known.clone();
         let mut todo: Vec<(State, u64)> = known.into_iter().collect();
@@ -302,7 +307,7 @@ impl<'c> Walk<'c> {
         now_us >= since + self.timeout_us || self.misjudged_us.is_some_and(|jumped| jumped >= since)
     }
 
-    /// The states after a request whose answer is known.
+    /// Returns the states after a request whose response is known.
     fn decided(&self, state: &State, place: usize, overdue: bool) -> Vec<State> {
         let request = &self.case.requests[place];
         let Some((_, told)) = request.answered.filter(|_| !state.done.contains(&place)) else {
@@ -323,7 +328,7 @@ impl<'c> Walk<'c> {
         .collect()
     }
 
-    /// Whether a request's transition may be under way in a state.
+    /// Returns whether a request's transition may be in progress in a state.
     fn may_be_pending(&self, state: &State, place: usize) -> bool {
         let request = &self.case.requests[place];
         let counts = !request.is_data() || request.adds_by_itself();
@@ -331,7 +336,7 @@ impl<'c> Walk<'c> {
         counts && !state.done.contains(&place) && (init || state.is_current(&request.asking))
     }
 
-    /// The states after a request that may or may not be done.
+    /// Returns the states after a request whose outcome is unknown.
     fn maybe_done(&self, state: &State, place: usize) -> Vec<State> {
         let request = &self.case.requests[place];
         let bare = request.is_bare_init();
@@ -357,7 +362,7 @@ impl<'c> Walk<'c> {
     }
 }
 
-/// Of states that have become one, the earliest point of time.
+/// Merges equal states, keeping the earliest start time of each.
 fn earliest(states: impl Iterator<Item = (State, u64)>) -> BTreeMap<State, u64> {
     let mut all = BTreeMap::new();
     for (state, since) in states {

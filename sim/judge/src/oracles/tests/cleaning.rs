@@ -1,5 +1,5 @@
-//! What may be gone of a compacted topic, and what not. Records 1, 8 and 22 have one key; so have
-//! 26 and 5, a tombstone.
+//! Tests which records a compacted topic may lose. Records 1, 8 and 22 share a key, as do record 26
+//! and the tombstone 5.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn compacted(tombstones_expire: bool) -> Story {
     Story::new().then(Event::Compacts { tombstones_expire })
 }
 
-/// Records without a transaction that were acknowledged at 0, 1, 2 and so on.
+/// Adds non-transactional records that were acknowledged at offsets 0, 1, 2 and so on.
 fn written(mut story: Story, apps: &[u64]) -> Story {
     for (offset, &app) in (0..).zip(apps) {
         story = story.sent(app, 0, None, (7, 0)).acked(app, offset);
@@ -15,7 +15,7 @@ fn written(mut story: Story, apps: &[u64]) -> Story {
     story
 }
 
-/// A batch from offset 0 to `last` with these records left.
+/// Returns a batch from offset 0 to `last` in which only these records remain.
 fn left(last: i64, records: &[(i64, u64)]) -> Batch {
     let apps: Vec<u64> = records.iter().map(|&(_, app)| app).collect();
     let deltas = records.iter().map(|&(at, _)| at).collect();
@@ -40,7 +40,7 @@ fn early(committed: bool, batches: Vec<Batch>) -> Fetch {
 }
 
 #[test]
-fn an_older_record_of_a_key_may_go_and_the_newest_may_not() {
+fn only_superseded_records_may_be_removed() {
     let apps = [1, 2, 8];
     written(compacted(false), &apps).read(0, &[left(2, &[(1, 2), (2, 8)])], &[]).silent();
     written(compacted(false), &apps).read(0, &[left(2, &[(0, 1), (1, 2)])], &[]).speaks(1);
@@ -49,7 +49,7 @@ fn an_older_record_of_a_key_may_go_and_the_newest_may_not() {
 }
 
 #[test]
-fn an_aborted_record_may_go_and_supersedes_nothing() {
+fn aborted_record_may_be_removed_and_supersedes_nothing() {
     let aborted =
         || written(compacted(false), &[1]).sent(8, 0, Some(1), (9, 0)).acked(8, 1).aborted(1);
     aborted().read(0, &[plain(0, 7, 0, &[1])], &[]).silent();
@@ -57,7 +57,7 @@ fn an_aborted_record_may_go_and_supersedes_nothing() {
 }
 
 #[test]
-fn a_tombstone_stays_as_long_as_it_has_to() {
+fn tombstone_is_retained_until_it_expires() {
     let apps = [26, 5, 2];
     let gone = left(2, &[(2, 2)]);
     written(compacted(true), &apps).read(0, std::slice::from_ref(&gone), &[]).silent();
@@ -65,7 +65,7 @@ fn a_tombstone_stays_as_long_as_it_has_to() {
 }
 
 #[test]
-fn what_is_left_stays_where_it_was() {
+fn remaining_records_keep_their_offsets_and_producer() {
     let seen = || {
         written(compacted(false), &[1, 2, 8]).fetched(early(true, vec![plain(0, 7, 0, &[1, 2, 8])]))
     };
@@ -75,7 +75,7 @@ fn what_is_left_stays_where_it_was() {
 }
 
 #[test]
-fn a_record_that_was_shown_as_committed_does_not_go_though_nobody_acknowledged_it() {
+fn fetched_unacknowledged_record_must_be_retained() {
     let seen = || {
         compacted(false)
             .sent(1, 0, None, (7, 0))
@@ -87,7 +87,7 @@ fn a_record_that_was_shown_as_committed_does_not_go_though_nobody_acknowledged_i
 }
 
 #[test]
-fn a_marker_does_not_go_before_what_it_decided() {
+fn marker_must_outlive_its_transaction_records() {
     let seen = |log: &[Batch]| {
         compacted(true)
             .then(Event::Begun { txn: 1, id: 1 })
@@ -102,7 +102,7 @@ fn a_marker_does_not_go_before_what_it_decided() {
 }
 
 #[test]
-fn o12_speaks_when_a_recovery_lacks_what_cleaning_must_leave() {
+fn o12_reports_retained_record_missing_after_recovery() {
     let recovered = |batches| Event::Recovered { part: 0, log_start: 0, batches };
     let told = || {
         written(compacted(false), &[1, 2, 8]).fetched(early(true, vec![plain(0, 7, 0, &[1, 2, 8])]))

@@ -1,6 +1,6 @@
 use super::*;
 
-/// One record of each of the epochs 3 and 5.
+/// Returns a log with one record in each of the two leader epochs.
 fn log(epochs: [i32; 2]) -> [Batch; 2] {
     let [first, second] = epochs;
     [
@@ -13,7 +13,7 @@ fn told(asked: i32, epoch: i32, end: i64) -> Story {
     told_from(0, asked, epoch, end)
 }
 
-/// The same, of a log whose start has moved since it was read.
+/// Like the previous helper, for a log whose start offset advanced after the final read.
 fn told_from(log_start: i64, asked: i32, epoch: i32, end: i64) -> Story {
     let event = Event::LeaderEpochEnded { part: 0, asked, epoch, end, log_start };
     written().read(0, &log([3, 5]), &[]).then(event)
@@ -25,17 +25,17 @@ fn written() -> Story {
 }
 
 #[test]
-fn a_leader_epoch_ends_where_the_next_begins() {
+fn leader_epoch_ends_where_the_next_begins() {
     told(3, 3, 1).silent();
     told(5, 5, 2).silent();
-    // More may have come since the log was read.
+    // Records may have been appended since the final read.
     told(5, 5, 3).silent();
     told(4, 3, 1).silent();
     told_from(2, 3, 3, 2).silent();
 }
 
 #[test]
-fn o9_speaks_when_a_leader_epoch_ends_elsewhere() {
+fn o9_reports_wrong_leader_epoch_end_offset() {
     told(3, 3, 0).speaks(9);
     told(3, 3, 2).speaks(9);
     told(3, -1, -1).speaks(9);
@@ -43,6 +43,6 @@ fn o9_speaks_when_a_leader_epoch_ends_elsewhere() {
 }
 
 #[test]
-fn o9_speaks_when_leader_epochs_go_back() {
+fn o9_reports_decreasing_leader_epoch() {
     written().read(0, &log([5, 3]), &[]).speaks(9);
 }

@@ -1,4 +1,4 @@
-//! O15: what the database decided is what the log shows.
+//! Tests of O15: the log matches the decisions of the external database.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn kept(txn: Option<u32>) -> Event {
     Event::Kept { id: 9, pid: 7, epoch: 0, txn, asked_us: u64::MAX }
 }
 
-/// Both partitions end with this marker.
+/// Adds a final read in which both partitions end with the given marker.
 fn read_with(story: Story, commit: bool) -> Story {
     let aborted: &[(i64, i64)] = if commit { &[] } else { &[(7, 0)] };
     let log = |app| [data(0, 7, 0, 0, &[app]), marker(1, 7, 1, commit)];
@@ -27,7 +27,7 @@ fn read_with(story: Story, commit: bool) -> Story {
 }
 
 #[test]
-fn what_was_decided_and_done_is_no_news() {
+fn log_that_matches_database_decision_passes() {
     for commit in [true, false] {
         let story = begun(Story::new()).then(decided(commit));
         let story = story.then(Event::EndAsked { txn: 1, commit });
@@ -38,13 +38,13 @@ fn what_was_decided_and_done_is_no_news() {
 }
 
 #[test]
-fn a_commit_of_the_database_that_the_log_aborted_is_half_a_transaction() {
+fn o15_reports_abort_of_transaction_that_database_committed() {
     let story = begun(Story::new()).then(decided(true));
     read_with(story.then(Event::EndAsked { txn: 1, commit: true }), false).speaks(15);
 }
 
 #[test]
-fn a_commit_of_the_log_that_the_database_aborted_or_never_decided_is_one_too() {
+fn o15_reports_commit_that_database_aborted_or_never_decided() {
     let story = begun(Story::new()).then(decided(false));
     read_with(story.then(Event::EndAsked { txn: 1, commit: true }), true).speaks(15);
     let story = begun(Story::new()).then(kept(Some(1)));
@@ -52,17 +52,17 @@ fn a_commit_of_the_log_that_the_database_aborted_or_never_decided_is_one_too() {
 }
 
 #[test]
-fn nobody_is_told_to_keep_what_was_not_begun_or_has_ended() {
+fn o15_reports_kept_transaction_that_is_not_open() {
     Story::new().then(kept(None)).speaks(15);
     let ended = begun(Story::new()).then(decided(true)).committed(1);
     ended.then(kept(Some(1))).speaks(15);
-    // An answer that was long under way tells of what was.
+    // A delayed response may report a transaction that has ended since.
     let late = Event::Kept { id: 9, pid: 7, epoch: 0, txn: Some(1), asked_us: 0 };
     begun(Story::new()).then(decided(true)).committed(1).then(late).silent();
 }
 
 #[test]
-fn of_a_disk_that_was_destroyed_nothing_is_asked() {
+fn o15_is_skipped_after_disk_damage() {
     let story = begun(Story::new()).then(decided(true)).then(Event::Damaged { records: true });
     read_with(story.then(Event::EndAsked { txn: 1, commit: true }), false).silent();
 }

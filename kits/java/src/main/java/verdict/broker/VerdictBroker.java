@@ -74,7 +74,7 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
         return inject("refuse " + error, filter.trigger("request"), filter.number());
     }
 
-    /** Pauses the broker at a named point in its code, such as {@code "txn.prepare.persisted"}, until {@link #resume}. */
+    /** Pauses the broker at a named point in its code ({@code "txn.prepare.persisted"}) until {@link #resume}. */
     public Fault holdAt(String mark) {
         return inject("hold", Map.of("mark", mark), 1);
     }

@@ -8,10 +8,10 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::create_acls_request::AclCreation;
 use kacrab_protocol::generated::metadata_request::MetadataRequestTopic;
 use kacrab_protocol::generated::{CreateAclsRequestData, MetadataRequestData};
+use verdict_client::{Client, Entry};
 use verdict_core::wire::{Request, Response};
-use verdict_net_tokio::client::{Client, Entry};
-use verdict_net_tokio::mirror::Mirror;
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_migrate::mirror::Mirror;
+use verdict_testkit::test_broker::TestBroker;
 
 /// What becomes of a client with these properties.
 async fn enters(address: &str, properties: &str) -> Result<(), String> {

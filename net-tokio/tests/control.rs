@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use fastrand::Rng;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use verdict_net_tokio::recorder::Recorder;
-use verdict_net_tokio::workload::{self, Target};
+use verdict_client::history_recorder::Recorder;
+use verdict_client::workload::{self, Target};
 
 /// A broker that is gone with its value.
 struct Controlled {

@@ -17,7 +17,7 @@ use kacrab_protocol::generated::{
     SaslHandshakeRequestData, incremental_alter_configs_request as alter,
 };
 use verdict_core::wire::{Request, Response, client};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_testkit::test_broker::TestBroker;
 
 use self::connection::{ask, encrypted, plain, store};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rdkafka::ClientConfig;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use verdict_net_tokio::rig::{Event, Fault, RigBroker};
+use verdict_testkit::fault_injection::{Event, Fault, RigBroker};
 
 #[path = "support/consumer.rs"]
 mod consumer;

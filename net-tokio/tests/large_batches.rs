@@ -16,7 +16,7 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::batch::BatchBuilder;
 use verdict_core::wire::{Request, Response, client};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_testkit::test_broker::TestBroker;
 
 const PARTITIONS: i32 = 4;
 const LARGE: usize = 300_000;

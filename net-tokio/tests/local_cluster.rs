@@ -58,7 +58,7 @@ fn the_bench_measures_the_core_without_a_broker() {
 
 #[test]
 fn the_bench_tells_what_the_writer_beside_a_paced_client_wrote() {
-    let broker = verdict_net_tokio::test_broker::TestBroker::start();
+    let broker = verdict_testkit::test_broker::TestBroker::start();
     let workload = "--workloads beside-large-produce --rounds 1 --seconds 0.3";
     let (code, out, log) = verdict(&format!("bench --bootstrap {} {workload}", broker.bootstrap()));
     assert_eq!(code, Some(0), "{log}");
@@ -67,7 +67,7 @@ fn the_bench_tells_what_the_writer_beside_a_paced_client_wrote() {
 
 #[test]
 fn the_bench_gets_answers_over_many_connections_however_short_the_round() {
-    let broker = verdict_net_tokio::test_broker::TestBroker::start();
+    let broker = verdict_testkit::test_broker::TestBroker::start();
     let workload = "--workloads growth-connections-100$ --rounds 1 --seconds 0.001";
     let (code, out, log) = verdict(&format!("bench --bootstrap {} {workload}", broker.bootstrap()));
     assert_eq!(code, Some(0), "{log}");

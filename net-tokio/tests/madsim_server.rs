@@ -14,11 +14,11 @@ use madsim::net::NetSim;
 use madsim::rand::{Rng, thread_rng};
 use madsim::runtime::{Handle, NodeHandle};
 use tokio::sync::watch;
-use verdict_net_tokio::files::{MemoryDisk, PowerLoss};
-use verdict_net_tokio::recorder::Recorder;
-use verdict_net_tokio::serve::{Env, Phase, serve};
-use verdict_net_tokio::settings::Settings;
-use verdict_net_tokio::workload::{self, Target};
+use verdict_client::history_recorder::Recorder;
+use verdict_client::workload::{self, Target};
+use verdict_server::config::Settings;
+use verdict_server::server::{Env, Phase, serve};
+use verdict_server::storage::{MemoryDisk, PowerLoss};
 
 const BROKER: &str = "10.0.0.1:9092";
 /// A small journal that is recycled many times in a run, and few internal partitions.

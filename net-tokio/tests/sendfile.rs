@@ -16,7 +16,7 @@ use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use verdict_core::wire::{Request, Response, client};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_testkit::test_broker::TestBroker;
 
 const FETCH: i16 = 1;
 const TOPIC: &str = "sent";

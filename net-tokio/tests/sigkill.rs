@@ -5,8 +5,8 @@
 use std::net::TcpListener;
 use std::process::Command;
 
-use verdict_net_tokio::recorder::Recorder;
-use verdict_net_tokio::torture::{self, Deaths, There, Torture};
+use verdict_client::history_recorder::Recorder;
+use verdict_torture::{Deaths, There, Torture};
 
 async fn survives(rounds: u32, life_ms: u64) {
     let torture = Torture {
@@ -16,7 +16,7 @@ async fn survives(rounds: u32, life_ms: u64) {
         life_ms,
         settings: Vec::new(),
     };
-    let summary = torture::run(&torture).await.expect("no rule broken");
+    let summary = verdict_torture::run(&torture).await.expect("no rule broken");
     assert!(summary.committed > 0, "the load got nowhere: {summary}");
 }
 
@@ -58,7 +58,7 @@ async fn a_broker_that_is_there_already_dies_by_command_and_is_judged() {
     };
     let there = There { address, deaths: Some(Deaths { kill: kill.clone(), start }) };
     let recorder = Recorder::default();
-    let judged = torture::run_recorded(&torture, Some(&there), &recorder).await;
+    let judged = verdict_torture::run_recorded(&torture, Some(&there), &recorder).await;
     shell(&kill);
     let summary = judged.expect("no rule broken");
     assert!(summary.committed > 0, "the load got nowhere: {summary}");

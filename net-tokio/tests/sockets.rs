@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use verdict_core::wire::{ApiVersionsRequest, Request, client};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_testkit::test_broker::TestBroker;
 
 const API_VERSIONS: i16 = 18;
 

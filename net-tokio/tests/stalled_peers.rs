@@ -11,7 +11,7 @@ use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use verdict_core::wire::{ApiVersionsRequest, Request, client};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_testkit::test_broker::TestBroker;
 
 /// Less than the 30 s that a peer has for an answer or a frame when nobody waits.
 const PATIENCE: Duration = Duration::from_secs(20);

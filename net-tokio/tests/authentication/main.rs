@@ -17,7 +17,7 @@ use kacrab_protocol::generated::{
     create_topics_request,
 };
 use verdict_core::wire::{Request, Response, client};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_testkit::test_broker::TestBroker;
 
 use self::connection::{Encrypted, ask, encrypted, frame, free_port, plain, store};
 

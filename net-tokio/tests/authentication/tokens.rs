@@ -13,7 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_testkit::test_broker::TestBroker;
 
 use crate::connection::{ask, plain, store};
 

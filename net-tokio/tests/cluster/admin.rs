@@ -10,8 +10,8 @@ use kacrab_protocol::generated::{
     DescribeClusterRequestData, DescribeQuorumRequestData, ErrorCode, MetadataRequestData,
 };
 use tokio::time::{sleep, timeout};
+use verdict_client::Client;
 use verdict_core::wire::{Request, Response};
-use verdict_net_tokio::client::Client;
 
 use crate::TIMEOUT;
 use crate::cluster::{Crowd, PARTITIONS, TOPIC};

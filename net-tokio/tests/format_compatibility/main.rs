@@ -17,10 +17,10 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList, TopicPartitionListElem};
-use verdict_net_tokio::client::Entry;
-use verdict_net_tokio::import::Import;
-use verdict_net_tokio::mirror::{Mirror, MirrorFailure};
-use verdict_net_tokio::test_broker::TestBroker;
+use verdict_client::Entry;
+use verdict_migrate::import::Import;
+use verdict_migrate::mirror::{Mirror, MirrorFailure};
+use verdict_testkit::test_broker::TestBroker;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

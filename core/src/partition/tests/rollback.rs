@@ -96,10 +96,10 @@ fn replayed(taken: &[(Step, Offset)]) -> Log {
     for (step, last) in taken {
         match step {
             Step::Send(data) => {
-                drop(log.send(*data).expect("batch was accepted in the original run"))
+                log.send(*data).expect("batch was accepted in the original run");
             }
             Step::Mark(marker) => {
-                drop(log.mark(marker).expect("marker was accepted in the original run"))
+                log.mark(marker).expect("marker was accepted in the original run");
             }
             _ => {}
         }

@@ -10,8 +10,8 @@ use verdict_core::quota::{Entity, Name, QuotaKey, Quotas, Window};
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) most: usize,
-    pub(super) most_per_ip: usize,
-    pub(super) most_of: BTreeMap<IpAddr, usize>,
+    pub(crate) most_per_ip: usize,
+    pub(crate) most_of: BTreeMap<IpAddr, usize>,
     /// New ones a second; `None` for as many as want to.
     pub(crate) rate: Option<f64>,
     pub(crate) rates_of: AddressRates,

@@ -7,6 +7,7 @@ use verdict_core::config::BrokerConfig;
 use verdict_core::quota::{Entity, Limit, Name, QuotaRecord, Quotas};
 
 use super::*;
+use crate::config::connection_limits::AddressRates;
 
 const SOON: Duration = Duration::from_millis(20);
 

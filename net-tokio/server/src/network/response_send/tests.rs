@@ -10,7 +10,11 @@ use tokio::net::{TcpListener, TcpStream};
 use verdict_core::io::{FileOp, FileRun, Lane};
 use verdict_core::wire::FetchResponse;
 
+use verdict_core::wire::Response;
+
 use super::*;
+use crate::storage::Files;
+use crate::storage::file_regions::open;
 use crate::storage::{DataDir, DiskFiles};
 
 /// More than a socket takes at once.

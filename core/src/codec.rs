@@ -85,19 +85,12 @@ impl<'a> Reader<'a> {
 
     /// Reads an unsigned varint of at most five bytes.
     pub(crate) fn uvarint(&mut self) -> Result<u32, RecordFault> {
-        let mut value = 0_u32;
-        for shift in (0..32).step_by(7) {
-            let [byte] = self.array()?;
-            let bits = u32::from(byte & 0x7f);
-            if shift == 28 && bits > 0x0f {
-                return Err(RecordFault::BadLength);
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
+        let truncated = self.rest.len() < 5;
+        match read_varint(&mut self.rest, 5) {
+            Some(value) => u32::try_from(value).map_err(|_| RecordFault::BadLength),
+            None if truncated => Err(RecordFault::Truncated),
+            None => Err(RecordFault::BadLength),
         }
-        Err(RecordFault::BadLength)
     }
 
     fn text(&mut self, length: usize) -> Result<&'a str, RecordFault> {
@@ -155,6 +148,32 @@ impl<'a> Reader<'a> {
         }
         Ok(())
     }
+}
+
+/// Reads an unsigned varint from the front of `bytes`. Returns `None` if the input ends first or the
+/// varint is longer than `bytes_max`, which is at most 10.
+#[inline]
+pub(crate) fn read_varint(bytes: &mut &[u8], bytes_max: u32) -> Option<u64> {
+    let mut value = 0_u64;
+    for index in 0..bytes_max {
+        let byte = *bytes.split_off_first()?;
+        value |= u64::from(byte & 0x7f) << (7 * index);
+        if byte & 0x80 == 0 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+/// Reads a zigzag-encoded signed varint of at most ten bytes.
+#[inline]
+pub(crate) fn read_varlong(bytes: &mut &[u8]) -> Option<i64> {
+    read_varint(bytes, 10).map(unzigzag)
+}
+
+/// Reverses the zigzag encoding of a signed value.
+pub(crate) const fn unzigzag(raw: u64) -> i64 {
+    (raw >> 1).cast_signed() ^ -((raw & 1).cast_signed())
 }
 
 /// Writes an unsigned varint.

@@ -6,6 +6,8 @@
 
 use core::ops::Range;
 
+use crate::codec::{read_varint, unzigzag};
+
 /// The size of the smallest record, including its length field.
 const RECORD_BYTES_MIN: usize = 7;
 
@@ -58,27 +60,21 @@ impl<'a> Cursor<'a> {
     }
 
     fn unsigned(&mut self, bytes_max: u32) -> Option<u64> {
-        let mut value = 0_u64;
-        for index in 0..bytes_max {
-            let byte = self.byte()?;
-            value |= u64::from(byte & 0x7f) << (7 * index);
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        let mut rest = self.bytes.get(self.at..self.end)?;
+        let value = read_varint(&mut rest, bytes_max)?;
+        self.at = self.end - rest.len();
+        Some(value)
     }
 
     /// Reads a 32-bit zigzag varint.
     pub(super) fn varint(&mut self) -> Option<i32> {
         let raw = self.unsigned(5)? as u32;
-        Some((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
+        Some(unzigzag(raw.into()) as i32)
     }
 
     /// Reads a 64-bit zigzag varint.
     pub(super) fn varlong(&mut self) -> Option<i64> {
-        let raw = self.unsigned(10)?;
-        Some((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
+        self.unsigned(10).map(unzigzag)
     }
 
     fn skip(&mut self, length: usize) -> Option<Range<usize>> {

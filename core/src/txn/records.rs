@@ -15,14 +15,14 @@
 //! (docs/decisions/0016).
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use super::TxnState;
 use super::metadata::Metadata;
+use crate::codec::{Reader, RecordFault, put_uvarint};
 use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicName, TopicPartition};
 
 /// The tag for last_producer_epoch (int16), which identifies a retried InitProducerId. Apache Kafka
@@ -58,13 +58,11 @@ pub(crate) fn encode_key(transactional_id: &str) -> Bytes {
 /// # Errors
 /// Returns an error if the key is corrupt or of an unknown type.
 pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
-    let mut cursor = key.clone();
-    if cursor.try_get_i16().map_err(|_| TxnRecordError::Damaged)? != 0 {
+    let mut reader = Reader::new(key);
+    if reader.i16().map_err(corrupt)? != 0 {
         return Err(TxnRecordError::UnknownVersion);
     }
-    let length = usize::try_from(cursor.try_get_i16().map_err(|_| TxnRecordError::Damaged)?)
-        .map_err(|_| TxnRecordError::Damaged)?;
-    take_text(&mut cursor, length)
+    reader.string().map(Arc::from).map_err(corrupt)
 }
 
 /// Encodes metadata in the format for the cluster's transaction.version. A kept transaction or a
@@ -145,38 +143,38 @@ fn put_tags(out: &mut BytesMut, metadata: &Metadata) {
         out.put_i16(metadata.next_producer_epoch);
     }
     if last {
-        put_varint(out, LAST_EPOCH_TAG);
+        put_uvarint(out, LAST_EPOCH_TAG);
         out.put_u8(2);
         out.put_i16(metadata.last_producer_epoch);
     }
     if aborted {
-        put_varint(out, ABORTED_TAG);
+        put_uvarint(out, ABORTED_TAG);
         out.put_u8(0);
     }
 }
 
 /// Decodes a value. Fields that version 0 lacks get their defaults.
 pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
-    let mut cursor = Cursor { bytes: value.clone(), flexible: false };
-    match cursor.i16()? {
-        0 => {}
-        1 => cursor.flexible = true,
-        version if version > 1 => return Err(TxnRecordError::UnknownVersion),
+    let mut reader = Reader::new(value);
+    let flexible = match reader.i16().map_err(corrupt)? {
+        0 => false,
+        1 => true,
+        2.. => return Err(TxnRecordError::UnknownVersion),
         _ => return Err(TxnRecordError::Damaged),
-    }
-    let producer_id = cursor.i64()?;
-    let producer_epoch = cursor.i16()?;
-    let timeout_ms = cursor.i32()?;
-    let status = cursor.bytes.try_get_i8().map_err(|_| TxnRecordError::Damaged)?;
+    };
+    let producer_id = reader.i64().map_err(corrupt)?;
+    let producer_epoch = reader.i16().map_err(corrupt)?;
+    let timeout_ms = reader.i32().map_err(corrupt)?;
+    let status = reader.i8().map_err(corrupt)?;
     let state = match TxnState::from_id(status).ok_or(TxnRecordError::Damaged)? {
         // These states are only ever pending. Kafka never writes them, and loading could not resume
         // from them.
         TxnState::Dead | TxnState::PrepareEpochFence => return Err(TxnRecordError::Damaged),
         state => state,
     };
-    let partitions = cursor.partitions()?;
-    let last_update_ms = cursor.i64()?;
-    let start_ms = cursor.i64()?;
+    let partitions = read_partitions(&mut reader, flexible).map_err(corrupt)?;
+    let last_update_ms = reader.i64().map_err(corrupt)?;
+    let start_ms = reader.i64().map_err(corrupt)?;
     let mut metadata = Metadata {
         producer_id,
         previous_producer_id: NO_PRODUCER_ID,
@@ -192,8 +190,8 @@ pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
         client_version: 0,
         aborted_by_coordinator: false,
     };
-    if cursor.flexible {
-        cursor.tags(&mut metadata)?;
+    if flexible {
+        read_tags(&mut reader, &mut metadata).map_err(corrupt)?;
     }
     let open = state == TxnState::Ongoing || state.is_prepared();
     if !open || metadata.next_producer_id < 0 || metadata.next_producer_epoch < 0 {
@@ -202,116 +200,51 @@ pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
     Ok(metadata)
 }
 
-struct Cursor {
-    bytes: Bytes,
+const fn corrupt(_: RecordFault) -> TxnRecordError {
+    TxnRecordError::Damaged
+}
+
+/// Reads an array length. Returns `None` for null.
+fn read_length(reader: &mut Reader<'_>, flexible: bool) -> Result<Option<usize>, RecordFault> {
+    match if flexible { i64::from(reader.uvarint()?) - 1 } else { i64::from(reader.i32()?) } {
+        -1 => Ok(None),
+        length => usize::try_from(length).map(Some).map_err(|_| RecordFault::BadLength),
+    }
+}
+
+fn read_partitions(
+    reader: &mut Reader<'_>,
     flexible: bool,
+) -> Result<BTreeSet<TopicPartition>, RecordFault> {
+    let mut partitions = BTreeSet::new();
+    // Nothing is preallocated for the untrusted length, and each element consumes input.
+    for _ in 0..read_length(reader, flexible)?.unwrap_or(0) {
+        let topic =
+            TopicName::from(if flexible { reader.compact_string()? } else { reader.string()? });
+        for _ in 0..read_length(reader, flexible)?.ok_or(RecordFault::UnexpectedNull)? {
+            partitions.insert(TopicPartition { topic: topic.clone(), partition: reader.i32()? });
+        }
+        if flexible {
+            reader.tagged(|_, _| Ok(()))?;
+        }
+    }
+    Ok(partitions)
 }
 
-impl Cursor {
-    fn i16(&mut self) -> Result<i16, TxnRecordError> {
-        self.bytes.try_get_i16().map_err(|_| TxnRecordError::Damaged)
-    }
-
-    fn i32(&mut self) -> Result<i32, TxnRecordError> {
-        self.bytes.try_get_i32().map_err(|_| TxnRecordError::Damaged)
-    }
-
-    fn i64(&mut self) -> Result<i64, TxnRecordError> {
-        self.bytes.try_get_i64().map_err(|_| TxnRecordError::Damaged)
-    }
-
-    fn varint(&mut self) -> Result<u32, TxnRecordError> {
-        let mut value = 0_u32;
-        for shift in (0..35).step_by(7) {
-            let byte = self.bytes.try_get_u8().map_err(|_| TxnRecordError::Damaged)?;
-            if shift == 28 && byte > 0x0f {
-                return Err(TxnRecordError::Damaged);
-            }
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(TxnRecordError::Damaged)
-    }
-
-    /// Reads an array length. Returns `None` for null.
-    fn array_length(&mut self) -> Result<Option<usize>, TxnRecordError> {
-        let length =
-            if self.flexible { i64::from(self.varint()?) - 1 } else { i64::from(self.i32()?) };
-        match length {
-            -1 => Ok(None),
-            length => usize::try_from(length).map(Some).map_err(|_| TxnRecordError::Damaged),
-        }
-    }
-
-    fn text(&mut self) -> Result<String, TxnRecordError> {
-        let length =
-            if self.flexible { i64::from(self.varint()?) - 1 } else { i64::from(self.i16()?) };
-        let length = usize::try_from(length).map_err(|_| TxnRecordError::Damaged)?;
-        take_text(&mut self.bytes, length)
-    }
-
-    fn partitions(&mut self) -> Result<BTreeSet<TopicPartition>, TxnRecordError> {
-        let mut partitions = BTreeSet::new();
-        // Nothing is preallocated for the untrusted length, and each element consumes input.
-        for _ in 0..self.array_length()?.unwrap_or(0) {
-            let topic = TopicName::from(self.text()?.as_str());
-            for _ in 0..self.array_length()?.ok_or(TxnRecordError::Damaged)? {
-                let partition = self.i32()?;
-                partitions.insert(TopicPartition { topic: topic.clone(), partition });
-            }
-            if self.flexible {
-                self.skip_tags()?;
-            }
-        }
-        Ok(partitions)
-    }
-
-    fn skip_tags(&mut self) -> Result<(), TxnRecordError> {
-        for _ in 0..self.varint()? {
-            self.tag()?;
+fn read_tags(reader: &mut Reader<'_>, metadata: &mut Metadata) -> Result<(), RecordFault> {
+    reader.tagged(|tag, mut field| {
+        match tag {
+            0 => metadata.previous_producer_id = field.i64()?,
+            1 => metadata.next_producer_id = field.i64()?,
+            2 => metadata.client_version = field.i16()?,
+            3 => metadata.next_producer_epoch = field.i16()?,
+            LAST_EPOCH_TAG => metadata.last_producer_epoch = field.i16()?,
+            ABORTED_TAG => metadata.aborted_by_coordinator = true,
+            // Ignore tags from newer Kafka versions.
+            _ => {}
         }
         Ok(())
-    }
-
-    fn tag(&mut self) -> Result<(u32, Bytes), TxnRecordError> {
-        let tag = self.varint()?;
-        let size = usize::try_from(self.varint()?).map_err(|_| TxnRecordError::Damaged)?;
-        if size > self.bytes.len() {
-            return Err(TxnRecordError::Damaged);
-        }
-        Ok((tag, self.bytes.split_to(size)))
-    }
-
-    fn tags(&mut self, metadata: &mut Metadata) -> Result<(), TxnRecordError> {
-        for _ in 0..self.varint()? {
-            let (tag, bytes) = self.tag()?;
-            let mut field = Self { bytes, flexible: true };
-            match tag {
-                0 => metadata.previous_producer_id = field.i64()?,
-                1 => metadata.next_producer_id = field.i64()?,
-                2 => metadata.client_version = field.i16()?,
-                3 => metadata.next_producer_epoch = field.i16()?,
-                LAST_EPOCH_TAG => metadata.last_producer_epoch = field.i16()?,
-                ABORTED_TAG => metadata.aborted_by_coordinator = true,
-                // Ignore tags from newer Kafka versions.
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-}
-
-fn take_text<T>(cursor: &mut Bytes, length: usize) -> Result<T, TxnRecordError>
-where
-    T: for<'a> From<&'a str>,
-{
-    if length > cursor.len() {
-        return Err(TxnRecordError::Damaged);
-    }
-    let bytes = cursor.split_to(length);
-    core::str::from_utf8(&bytes).map(T::from).map_err(|_| TxnRecordError::Damaged)
+    })
 }
 
 /// Writes an array length. With `flexible`, writes the compact form (length plus one), which
@@ -323,15 +256,7 @@ fn put_length(out: &mut BytesMut, length: usize, flexible: bool) {
         out.put_u32(length);
         return;
     }
-    put_varint(out, length + 1);
-}
-
-fn put_varint(out: &mut BytesMut, mut rest: u32) {
-    while rest >= 0x80 {
-        out.put_u8((rest & 0x7f) as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.put_u8(rest as u8);
+    put_uvarint(out, length + 1);
 }
 
 fn put_string(out: &mut BytesMut, text: &str) {

@@ -4,6 +4,7 @@
 use bytes::{Buf, Bytes};
 
 use crate::batch::{BatchHeader, StoredBatch};
+use crate::codec::read_varlong;
 use crate::types::{Decision, Offset};
 
 /// A complete batch with its assigned offsets.
@@ -70,11 +71,11 @@ impl Block {
         } else {
             &self.parts[1][..]
         };
-        let _length = varint(&mut record)?;
+        let _length = read_varlong(&mut record)?;
         record.try_get_i8().ok()?;
-        let _timestamp_delta = varint(&mut record)?;
-        let _offset_delta = varint(&mut record)?;
-        if varint(&mut record)? < 4 {
+        let _timestamp_delta = read_varlong(&mut record)?;
+        let _offset_delta = read_varlong(&mut record)?;
+        if read_varlong(&mut record)? < 4 {
             return None;
         }
         let _version = record.try_get_i16().ok()?;
@@ -83,7 +84,7 @@ impl Block {
             1 => Decision::Commit,
             _ => return None,
         };
-        if varint(&mut record)? < 6 {
+        if read_varlong(&mut record)? < 6 {
             return None;
         }
         let _version = record.try_get_i16().ok()?;
@@ -94,19 +95,6 @@ impl Block {
     pub(crate) const fn end(&self) -> Offset {
         self.header.last_offset().saturating_add(1)
     }
-}
-
-/// Reads a zigzag varint of up to ten bytes.
-fn varint(bytes: &mut &[u8]) -> Option<i64> {
-    let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let byte = bytes.try_get_u8().ok()?;
-        value |= u64::from(byte & 0x7f).checked_shl(shift)?;
-        if byte & 0x80 == 0 {
-            return Some((value >> 1).cast_signed() ^ -((value & 1).cast_signed()));
-        }
-    }
-    None
 }
 
 #[cfg(test)]
@@ -165,7 +153,7 @@ mod tests {
 
     #[test]
     fn varint_decodes_zigzag_of_up_to_ten_bytes() {
-        let read = |mut bytes: &[u8]| varint(&mut bytes);
+        let read = |mut bytes: &[u8]| read_varlong(&mut bytes);
         for (bytes, value) in [
             (&[0][..], Some(0)),
             (&[1], Some(-1)),

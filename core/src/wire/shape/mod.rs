@@ -16,6 +16,7 @@ pub(super) mod schema;
 use thiserror::Error;
 
 use self::schema::{Field, Kind, MAX, Shape};
+use crate::codec::read_varint;
 
 fn shape_of(shapes: &'static [Shape], key: i16) -> Option<&'static Shape> {
     shapes.iter().find(|shape| shape.key == key)
@@ -191,15 +192,9 @@ impl Walk<'_> {
     }
 
     fn varint(&mut self, name: &'static str) -> Result<u32, ShapeFault> {
-        let mut value = 0_u32;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.take(name)?;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(ShapeFault::BadLength(name))
+        let fault = if self.rest.len() < 5 { ShapeFault::Short } else { ShapeFault::BadLength };
+        // Bits beyond the 32nd are discarded.
+        read_varint(&mut self.rest, 5).map(|value| value as u32).ok_or_else(|| fault(name))
     }
 
     fn take<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], ShapeFault> {

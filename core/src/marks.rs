@@ -21,7 +21,7 @@ macro_rules! mark {
 }
 
 macro_rules! marks {
-    ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
+    ($($(#[$doc:meta])* $name:ident = $text:literal $(| $former:literal)?,)*) => {
         /// Every mark of the core. The discriminant is the index into [`Mark::ALL`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
@@ -36,6 +36,15 @@ macro_rules! marks {
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
+
+            /// Returns the name that an earlier release used, if it differs. It is still accepted.
+            #[must_use]
+            pub const fn former_name(self) -> Option<&'static str> {
+                match self {
+                    $($(Self::$name => Some($former),)?)*
+                    _ => None,
+                }
+            }
         }
     };
 }
@@ -43,11 +52,11 @@ macro_rules! marks {
 marks! {
     // access
     /// An entire request was rejected as unauthorized.
-    RequestWithoutRight = "access.request.refused",
+    RequestWithoutRight = "access.request.denied" | "access.request.refused",
     /// Part of a request was rejected as unauthorized.
-    RequestPartWithoutRight = "access.request.part_refused",
+    RequestPartWithoutRight = "access.request.partly_denied" | "access.request.part_refused",
     /// A Fetch was not authorized for a topic, or lost the permission while it waited.
-    FetchWithoutRight = "access.fetch.refused",
+    FetchWithoutRight = "access.fetch.denied" | "access.fetch.refused",
     /// A client exceeded a quota and its connection was muted.
     ClientMuted = "access.client.muted",
     // partition
@@ -60,9 +69,11 @@ marks! {
     SequenceOvertookOnNewLog = "partition.sequence.overtook_on_new_log",
     /// On a log that never held a record, a producer continued its sequence from a deleted log or
     /// from a rejected batch.
-    SequenceGoesOnInNewLog = "partition.sequence.goes_on_in_new_log",
+    SequenceGoesOnInNewLog =
+        "partition.sequence.continued_in_new_log" | "partition.sequence.goes_on_in_new_log",
     /// A log that never held a record rejected a batch with a non-retriable error.
-    FirstBatchRefused = "partition.append.first_batch_refused",
+    FirstBatchRefused =
+        "partition.append.first_batch_rejected" | "partition.append.first_batch_refused",
     /// A TV2 producer with no retained batches did not start at sequence 0.
     SequenceUnknownTv2 = "partition.sequence.unknown_tv2",
     /// A batch overtook one with a lower sequence that is still being verified.
@@ -78,7 +89,7 @@ marks! {
     /// A non-transactional batch was rejected because its producer has an open transaction.
     PlainBatchInTransaction = "partition.txn.plain_batch",
     /// A transactional batch arrived without a valid verification guard.
-    GuardRefused = "partition.guard.refused",
+    GuardRefused = "partition.guard.rejected" | "partition.guard.refused",
     /// A second request joined an in-flight verification.
     VerificationJoined = "partition.guard.joined",
     /// A marker invalidated an in-flight verification.
@@ -96,7 +107,7 @@ marks! {
     /// A marker found no open transaction.
     MarkerWithoutTransaction = "partition.marker.without_transaction",
     /// Records were rejected for an invalid key or timestamp.
-    RecordsRefused = "partition.records.refused",
+    RecordsRefused = "partition.records.rejected" | "partition.records.refused",
     /// Appends were rolled back.
     PartitionRolledBack = "partition.rolled_back",
     /// The newest appends were rolled back while older ones were still in flight.
@@ -123,9 +134,9 @@ marks! {
     /// The abort of a timed-out transaction was persisted.
     TxnTimeoutAbort = "txn.timeout.abort",
     /// A clustered coordinator rewrote a record to confirm a response based on in-memory state.
-    TxnAnswerConfirmed = "txn.answer.confirmed",
+    TxnAnswerConfirmed = "txn.response.confirmed" | "txn.answer.confirmed",
     /// A retried EndTxn got the same response as the original.
-    TxnEndRetryAnswered = "txn.end.retry_answered",
+    TxnEndRetryAnswered = "txn.end.retry_recognized" | "txn.end.retry_answered",
     /// EndTxn v5 aborted a transaction that never began.
     TxnEndEmptyAbort = "txn.end.empty_abort",
     /// A commit arrived after the coordinator had aborted the transaction.
@@ -135,7 +146,7 @@ marks! {
     /// InitProducerId kept an open transaction for a new producer instance (KIP-939).
     TxnInitKeepsOpen = "txn.init.keeps_open",
     /// A retried InitProducerId got the same epoch as the original.
-    TxnInitRetryAnswered = "txn.init.retry_answered",
+    TxnInitRetryAnswered = "txn.init.retry_recognized" | "txn.init.retry_answered",
     /// A transactional id got a new producer id because its epoch was exhausted.
     TxnPidRotated = "txn.pid.rotated",
     /// A marker write failed and will be retried.
@@ -143,7 +154,8 @@ marks! {
     /// An append to the transaction log failed, and the pending transition was cleared.
     TxnAppendFailedPendingCleared = "txn.append.failed_pending_cleared",
     /// The result of an append arrived after the partition's leadership had changed.
-    TxnAppendOverlookedAfterMove = "txn.append.overlooked_after_move",
+    TxnAppendOverlookedAfterMove =
+        "txn.append.ignored_after_leader_change" | "txn.append.overlooked_after_move",
     /// A TV2 request arrived while transaction.version is below 2.
     TxnVersionNotEnabled = "txn.version.not_enabled",
     /// A topic was deleted while its partitions were part of a transaction.
@@ -165,28 +177,31 @@ marks! {
     /// A journal write failed, which failed its turns.
     StoreWriteFailed = "store.write.failed",
     /// Large batches were written directly to their segments before their turns were journaled.
-    BatchesPlaced = "store.placed",
+    BatchesPlaced = "store.direct_write" | "store.placed",
     /// A direct segment write failed, which failed its turns.
-    PlacingFailed = "store.placed.failed",
+    PlacingFailed = "store.direct_write.failed" | "store.placed.failed",
     /// A large batch was written to the journal, and a checkpoint was requested to enable direct
     /// segment writes.
-    PlacingAsksForCheckpoint = "store.placed.asks_for_checkpoint",
+    PlacingAsksForCheckpoint =
+        "store.direct_write.needs_checkpoint" | "store.placed.asks_for_checkpoint",
     /// Recovery found directly written batches in a log created after the checkpoint.
-    RecoveryPlacedSinceCreated = "store.recovery.placed_since_created",
+    RecoveryPlacedSinceCreated =
+        "store.recovery.direct_write_in_new_log" | "store.recovery.placed_since_created",
     /// Recovery found directly written batches at the positions recorded in the journal.
-    RecoveryPlaced = "store.recovery.placed",
+    RecoveryPlaced = "store.recovery.direct_write" | "store.recovery.placed",
     /// With `durability=os`, a directly written batch was missing, so the journal ended before its
     /// turn.
-    RecoveryPlaceEndsJournal = "store.recovery.place_ends_journal",
+    RecoveryPlaceEndsJournal =
+        "store.recovery.missing_batch_ends_journal" | "store.recovery.place_ends_journal",
     /// With `durability=os`, a turn was missing, so the journal ended there.
     RecoveryHoleEndsJournal = "store.recovery.hole_ends_journal",
     /// Recovery with `durability=fsync` read turns from a run with `durability=os`.
     RecoveryUnsyncedBefore = "store.recovery.unsynced_before",
     /// Recovery ignored a partition directory that is not referenced by the checkpoint, the journal
     /// or the metadata.
-    StrangerLeft = "store.stranger.left",
+    StrangerLeft = "store.unknown_dir.ignored" | "store.stranger.left",
     /// An unknown directory was renamed because a topic with the same name was created.
-    StrangerSetAside = "store.stranger.set_aside",
+    StrangerSetAside = "store.unknown_dir.renamed" | "store.stranger.set_aside",
     /// With `durability=os`, file removals waited until the turns that caused them were synced.
     RemovalsWaitForSync = "store.removals.wait_for_sync",
     /// With `durability=os`, a journal write failed for a reason other than a full disk, and the
@@ -244,7 +259,7 @@ marks! {
     /// A read needed data from a segment file.
     ReadFromFile = "store.read.from_file",
     /// A log was created in the directory of an older log whose deletion had failed.
-    NamesakeDeleted = "store.namesake_deleted",
+    NamesakeDeleted = "store.replaced_log_deleted" | "store.namesake_deleted",
     /// The cleaner started on a log.
     CleaningBegun = "store.cleaning.begun",
     /// The cleaner removed a marker's record but kept its batch to preserve the producer epoch.
@@ -275,7 +290,8 @@ marks! {
     /// All partitions of an offset commit were rejected, so nothing was written.
     GroupCommitNothingLeft = "group.commit.nothing_left",
     /// An OffsetFetch with `require_stable` found an offset that is appended but not yet persisted.
-    GroupFetchSeesUnpersistedStage = "group.fetch.unpersisted_stage",
+    GroupFetchSeesUnpersistedStage =
+        "group.fetch.unpersisted_txn_offset" | "group.fetch.unpersisted_stage",
     /// A committed offset belongs to a deleted topic of the same name.
     GroupFetchOtherTopicId = "group.fetch.other_topic_id",
     /// A partition of the offsets topic contains an unreadable record.
@@ -291,7 +307,8 @@ marks! {
     /// A member was rejected because its group has reached `group.max.size`.
     GroupFull = "group.join.full",
     /// A member rejoined and got the current generation in the response.
-    GroupJoinAnsweredAgain = "group.join.answered_again",
+    GroupJoinAnsweredAgain =
+        "group.join.current_generation_returned" | "group.join.answered_again",
     /// A member sent a second JoinGroup while the first was waiting.
     GroupJoinTwice = "group.join.twice",
     /// A static member rejoined and kept its assignment.
@@ -303,7 +320,7 @@ marks! {
     /// A member sent a second SyncGroup while the first was waiting.
     GroupSyncTwice = "group.sync.twice",
     /// The group's state changed while its assignment was being written.
-    GroupMovedOnBeforeAssignment = "group.sync.moved_on",
+    GroupMovedOnBeforeAssignment = "group.sync.state_changed" | "group.sync.moved_on",
     /// Writing an assignment failed, so the members must rejoin.
     GroupAssignmentNotWritten = "group.sync.not_written",
     /// The initial rebalance was extended because new members kept joining.
@@ -311,7 +328,7 @@ marks! {
     /// A member did not rejoin within the rebalance timeout.
     GroupMemberDidNotRejoin = "group.rebalance.absent",
     /// No member rejoined within the rebalance timeout, and only static members remain.
-    GroupNobodyRejoined = "group.rebalance.nobody",
+    GroupNobodyRejoined = "group.rebalance.no_member_rejoined" | "group.rebalance.nobody",
     /// The group leader did not rejoin, so another member became the leader.
     GroupLeaderReplaced = "group.rebalance.leader_replaced",
     /// A pending member did not join with its assigned member id in time.
@@ -329,13 +346,15 @@ marks! {
     ConsumerWaitsForRelease = "group.consumer.reconcile.waits",
     /// A consumer group's assignment was postponed because the previous one was computed too
     /// recently.
-    ConsumerAssignmentPutOff = "group.consumer.assign.put_off",
+    ConsumerAssignmentPutOff =
+        "group.consumer.assign.postponed" | "group.consumer.assign.put_off",
     /// A consumer group had a topic metadata record written by Kafka before 4.1.
     ConsumerTopicsRecordDropped = "group.consumer.topics_record",
     /// A response depends on a group change that is still being written.
-    ConsumerAnswerWaitsForOthers = "group.consumer.answer.waits",
+    ConsumerAnswerWaitsForOthers =
+        "group.consumer.response.waits" | "group.consumer.answer.waits",
     /// Writing a consumer group change failed, and the change was rolled back.
-    ConsumerDecisionTakenBack = "group.consumer.taken_back",
+    ConsumerDecisionTakenBack = "group.consumer.rolled_back" | "group.consumer.taken_back",
     /// A consumer group member's session timed out.
     ConsumerSessionOver = "group.consumer.expiry.session",
     /// A consumer group member did not revoke its partitions within the rebalance timeout.
@@ -347,11 +366,12 @@ marks! {
     /// A static member rejoined a consumer group.
     ConsumerStaticReturned = "group.consumer.static_returned",
     /// A member used its previous epoch because the response with the new epoch was lost.
-    ConsumerEpochAnswerLost = "group.consumer.epoch_answer_lost",
+    ConsumerEpochAnswerLost =
+        "group.consumer.epoch_response_lost" | "group.consumer.epoch_answer_lost",
     /// A classic group was upgraded to a consumer group.
     ConsumerUpgraded = "group.consumer.upgraded",
     /// A classic group could not be upgraded to a consumer group.
-    ConsumerUpgradeRefused = "group.consumer.upgrade_refused",
+    ConsumerUpgradeRefused = "group.consumer.upgrade_rejected" | "group.consumer.upgrade_refused",
     /// A consumer group was downgraded to a classic group.
     ConsumerDowngraded = "group.consumer.downgraded",
     /// A member that uses the classic protocol was required to rejoin.
@@ -381,40 +401,40 @@ marks! {
     /// A broker that does not support WriteTxnMarkers v2 was sent v1 (KIP-1228).
     MarkersFellBack = "cluster.markers.fell_back",
     /// A WriteTxnMarkers request got no response.
-    MarkersUnanswered = "cluster.markers.unanswered",
+    MarkersUnanswered = "cluster.markers.no_response" | "cluster.markers.unanswered",
     /// A verification request got no response from the coordinator.
-    VerifyUnanswered = "cluster.verify.unanswered",
+    VerifyUnanswered = "cluster.verify.no_response" | "cluster.verify.unanswered",
     /// A leader rejected a marker from a fenced coordinator.
     MarkerFencedByCoordinatorEpoch = "cluster.markers.coordinator_fenced",
     /// A broker joined the cluster.
-    MemberJoined = "cluster.member.joined",
+    MemberJoined = "cluster.broker.joined" | "cluster.member.joined",
     /// A broker found that its journal was sealed.
-    MemberSealed = "cluster.member.sealed",
+    MemberSealed = "cluster.broker.sealed" | "cluster.member.sealed",
     /// A broker wrote to its journal before another broker could seal it.
-    SilentMemberLives = "cluster.watch.lives",
+    SilentMemberLives = "cluster.seal.broker_alive" | "cluster.watch.lives",
     /// A seal was written at a journal position that had already been deleted, so it has no effect.
-    SealOnDeletedGround = "cluster.watch.deleted_ground",
+    SealOnDeletedGround = "cluster.seal.position_deleted" | "cluster.watch.deleted_ground",
     /// An object had been deleted before it was read, so the read restarted from a newer
     /// checkpoint.
-    SourceReadAgain = "cluster.source.again",
+    SourceReadAgain = "cluster.takeover.read_restarted" | "cluster.source.again",
     /// A log's remote segments were compacted into one.
     BucketLogCompacted = "cluster.compaction.done",
     /// A log's small remote segments were merged into one.
-    BucketPiecesMerged = "cluster.pieces.merged",
+    BucketPiecesMerged = "cluster.remote_segments.merged" | "cluster.pieces.merged",
     /// An unreferenced object from an earlier leader was found.
     BucketStrayFound = "cluster.stray.found",
     /// A local segment was deleted because all of its data is in the bucket.
-    CopyDropped = "cluster.copy.dropped",
+    CopyDropped = "cluster.cached_segment.evicted" | "cluster.copy.dropped",
     /// Batches were read from the bucket.
-    ReadFromElsewhere = "cluster.read.elsewhere",
+    ReadFromElsewhere = "cluster.read.remote" | "cluster.read.elsewhere",
     /// A metadata proposal was invalidated by a conflicting change.
     ProposalOutdated = "cluster.proposal.outdated",
     /// A response was held until the broker had confirmed that it is still the leader.
-    AnswerHeld = "cluster.answer.held",
+    AnswerHeld = "cluster.response.held" | "cluster.answer.held",
     /// A broker that cannot reach the bucket closed a client connection.
-    ClientDismissed = "cluster.client.dismissed",
+    ClientDismissed = "cluster.client.disconnected" | "cluster.client.dismissed",
     /// A broker that is cut off from the other brokers gave up all leadership.
-    MemberSteppedAside = "cluster.member.aside",
+    MemberSteppedAside = "cluster.broker.isolated" | "cluster.member.aside",
     /// A busy partition was moved to a less loaded broker.
     MovedByLoad = "cluster.moved.by_load",
     /// A broker delayed adding a partition until the previous transaction's markers were written.
@@ -443,7 +463,7 @@ marks! {
     /// A coordinator's log could not be read.
     LoadFailed = "node.load_failed",
     /// A CreateTopics request arrived while the creation of the same topic was being written.
-    CreationMetAnother = "api.topics.creation_met_another",
+    CreationMetAnother = "api.topics.concurrent_create" | "api.topics.creation_met_another",
     /// A request for cluster metadata arrived before the node was ready, and waited.
     RequestWaitsForStart = "api.dispatch.waits_for_start",
     /// A Produce request timed out.
@@ -465,7 +485,7 @@ marks! {
     FetchDiverges = "api.fetch.diverges",
     /// A partition advanced, and a waiting Fetch determined from that partition alone that it must
     /// keep waiting.
-    FetchWokenInVain = "api.fetch.woken_in_vain",
+    FetchWokenInVain = "api.fetch.woken_without_data" | "api.fetch.woken_in_vain",
     /// A file with records of one partition was deleted while the Fetch waited for another
     /// partition.
     FetchReadAgain = "api.fetch.read_again",
@@ -476,9 +496,27 @@ marks! {
 }
 
 impl Mark {
-    /// Returns the mark with the given name, as written in scenarios.
+    /// Returns the mark with the given current or former name, as written in scenarios.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|mark| mark.name() == name)
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|mark| mark.name() == name || mark.former_name() == Some(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_current_and_former_name_finds_its_mark() {
+        for &mark in Mark::ALL {
+            for name in [mark.name()].into_iter().chain(mark.former_name()) {
+                assert_eq!(Mark::from_name(name), Some(mark), "{name}");
+            }
+        }
+        assert_eq!(Mark::from_name("store.placed"), Mark::from_name("store.direct_write"));
     }
 }

@@ -24,7 +24,10 @@ pub fn write(
     match &run.failure {
         Some(Failure::Violations(found)) => {
             for violation in found {
-                story.find(format!("O{}", violation.oracle), violation.what.clone());
+                story.find(
+                    format!("O{}", violation.oracle),
+                    format!("[{}] {}", violation.oracle_name(), violation.what),
+                );
             }
         }
         Some(other) => story.find(other.found_by(), other.to_string()),

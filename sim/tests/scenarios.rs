@@ -7,7 +7,7 @@ use verdict_sim::trace::Trace;
 
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder);
-    let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
+    let entries = std::fs::read_dir(folder).expect("the directory is part of the repository");
     let mut files: Vec<PathBuf> = entries
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
@@ -40,4 +40,27 @@ fn every_scenario_has_its_expected_result() {
 #[test]
 fn every_saved_seed_has_its_expected_result() {
     replay_all("seeds");
+}
+
+#[test]
+fn former_scenario_keywords_describe_the_same_run() {
+    const FORMER: [(&str, &str); 7] = [
+        ("legacy_brokers =", "of_old ="),
+        ("discover_leaders =", "asked ="),
+        ("bucket = \"put\"", "bucket = \"create\""),
+        ("\"lose-response", "\"unheard"),
+        ("\"corrupt ", "\"rot "),
+        ("\", \"crash", "\", \"die"),
+        ("\"cluster.broker.sealed\"", "\"cluster.member.sealed\""),
+    ];
+    let texts: Vec<String> = files("scenarios")
+        .iter()
+        .map(|path| std::fs::read_to_string(path).expect("the scenario is readable"))
+        .collect();
+    let hash = |text: &str| Scenario::parse(text).expect("valid").run(Trace::quiet()).hash;
+    for (current, former) in FORMER {
+        let text = texts.iter().find(|text| text.contains(current));
+        let text = text.unwrap_or_else(|| panic!("no scenario uses {current}"));
+        assert_eq!(hash(text), hash(&text.replace(current, former)), "{former}");
+    }
 }

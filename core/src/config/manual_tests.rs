@@ -54,6 +54,8 @@ fn settings(pending: bool) -> String {
     for property in PROPERTIES.iter().filter(|property| PENDING.contains(&property.name) == pending)
     {
         let Property { name, kind, default, doc, .. } = property;
+        let alias = super::ALIASES.iter().find(|(_, released)| released == name);
+        let name = alias.map_or(name, |(alias, _)| alias);
         let default = if default.is_empty() { "not set" } else { default };
         let (bounds, doc) = (bounds(property), doc.trim());
         let dynamic = if property.is_dynamic() { "yes" } else { "" };
@@ -135,7 +137,7 @@ fn config_is_listed_as_unimplemented_iff_nothing_reads_it() {
     let root =
         Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace");
     let mut text = String::new();
-    for folder in ["core/src", "net-tokio/src"] {
+    for folder in ["core/src", "net-tokio/src", "net-tokio/server/src", "net-tokio/transport/src"] {
         source(&root.join(folder), &mut text);
     }
     let words: BTreeSet<&str> = text.split(|c: char| !(c.is_alphanumeric() || c == '_')).collect();

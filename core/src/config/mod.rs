@@ -51,6 +51,9 @@ pub use self::value::{
     MigrationPolicy, Ratio,
 };
 
+/// The documented name of a property, and the released name that DescribeConfigs reports.
+const ALIASES: [(&str, &str); 1] = [("verdict.direct.write.bytes", "verdict.place.bytes")];
+
 /// An invalid configuration. Every variant names the offending property.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -136,9 +139,11 @@ impl BrokerConfig {
     /// Fails if the property is unknown or the value is invalid. The configuration is then
     /// unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        match self.set_field(name, value) {
+        let canonical =
+            ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |pair| pair.1);
+        match self.set_field(canonical, value) {
             Some(Ok(())) => {
-                let known = PROPERTIES.iter().find(|property| property.name == name);
+                let known = PROPERTIES.iter().find(|property| property.name == canonical);
                 self.given.extend(known.map(|property| property.name));
                 Ok(())
             }

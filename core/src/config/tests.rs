@@ -176,3 +176,14 @@ proptest::proptest! {
         fuzz_properties(std::format!("{}={value}\n{text}", property.name).as_bytes());
     }
 }
+
+#[test]
+fn alias_sets_the_same_property_as_its_released_name() {
+    for (alias, released) in ALIASES {
+        let [mut by_alias, mut by_released] = [(); 2].map(|()| BrokerConfig::default());
+        by_alias.set(alias, "4096").unwrap();
+        by_released.set(released, "4096").unwrap();
+        assert_eq!(by_alias, by_released);
+        assert_eq!(by_alias.get(released).as_deref(), Some("4096"));
+    }
+}

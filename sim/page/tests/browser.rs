@@ -1,4 +1,5 @@
-//! Tests the page in a headless browser. The tests are skipped if Chromium is not installed.
+//! Tests the page in a headless browser. Without Chromium the tests are skipped, except in CI, where
+//! they fail.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +11,9 @@ fn browser() -> Option<PathBuf> {
     let names = ["chromium", "chromium-browser", "google-chrome"];
     let folders = ["/usr/bin", "/usr/local/bin", "/snap/bin"];
     let mut all = folders.iter().flat_map(|folder| names.map(|name| Path::new(folder).join(name)));
-    all.find(|path| path.exists())
+    let found = all.find(|path| path.exists());
+    assert!(found.is_some() || option_env!("CI").is_none(), "CI needs Chromium or Chrome");
+    found
 }
 
 /// Runs a script in the rendered page and returns the value that it passes to `done`, as JSON.

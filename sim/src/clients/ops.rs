@@ -144,7 +144,7 @@ pub fn parse_op(text: &str) -> Result<Op, OpError> {
         ["abort"] => Op::Abort,
         ["sleep", ms] => Op::Sleep { ms: ms.parse().map_err(|_| error())? },
         ["until", ms] => Op::Until { ms: ms.parse().map_err(|_| error())? },
-        ["die"] => Op::Die,
+        ["crash" | "die"] => Op::Die,
         ["describe"] => Op::Describe,
         ["bump"] => Op::Bump,
         ["plain", part] => Op::Plain { part: number(part, "p")? },

@@ -87,9 +87,11 @@ pub(super) struct Cluster {
     /// The number of brokers. More than one form a cluster.
     pub(super) brokers: usize,
     /// The brokers that do not support WriteTxnMarkers v2.
-    pub(super) of_old: Vec<usize>,
+    #[serde(alias = "of_old")]
+    pub(super) legacy_brokers: Vec<usize>,
     /// Whether clients look up leaders with requests. Otherwise the simulator supplies them.
-    pub(super) asked: bool,
+    #[serde(alias = "asked")]
+    pub(super) discover_leaders: bool,
     /// Whether the brokers store their logs in a bucket. Otherwise the simulator assigns the
     /// leaders and stores the logs.
     pub(super) bucket: bool,
@@ -107,8 +109,8 @@ impl Default for Cluster {
             work_ms: 60_000,
             properties: BTreeMap::new(),
             brokers: 1,
-            of_old: Vec::new(),
-            asked: false,
+            legacy_brokers: Vec::new(),
+            discover_leaders: false,
             bucket: false,
             session_ms: 1_000,
         }
@@ -275,7 +277,9 @@ impl FaultEntry {
         } else if let Some(op) = &place.disk {
             At::Disk { op: op.clone(), path: place.path.clone() }
         } else if let Some(op) = &place.bucket {
-            At::Bucket { op: op.clone(), path: place.path.clone(), member: place.broker }
+            // The core calls a conditional PUT `create`; scenarios accept both names.
+            let op = if op == "put" { "create" } else { op };
+            At::Bucket { op: op.to_owned(), path: place.path.clone(), member: place.broker }
         } else if let Some(ms) = place.ms {
             At::Time(ms * 1_000)
         } else if place.ready {
@@ -308,8 +312,8 @@ fn act(text: &str) -> Result<Act, ScenarioError> {
         ["delay", ms] => Act::Delay(us(ms)?),
         ["io"] => Act::DiskIo,
         ["no-space"] => Act::DiskNoSpace,
-        ["unheard"] => Act::Unheard(0),
-        ["unheard", ms] => Act::Unheard(us(ms)?),
+        ["lose-response" | "unheard"] => Act::Unheard(0),
+        ["lose-response" | "unheard", ms] => Act::Unheard(us(ms)?),
         ["repeated"] => Act::Repeated,
         ["conflict"] => Act::Conflict,
         ["cut", ms] => Act::Cut(us(ms)?),
@@ -334,7 +338,7 @@ fn act(text: &str) -> Result<Act, ScenarioError> {
             let part = part.parse().map_err(|_| error())?;
             Act::Harm(Harm::LoseSegment(part, nth.parse().map_err(|_| error())?))
         }
-        ["rot", part] => Act::Harm(Harm::Rot(part.parse().map_err(|_| error())?)),
+        ["corrupt" | "rot", part] => Act::Harm(Harm::Rot(part.parse().map_err(|_| error())?)),
         ["jump", ms] => Act::ClockJump(ms.parse().map_err(|_| error())?),
         _ => return Err(error()),
     })

@@ -164,9 +164,9 @@ impl Scenario {
                 timeout_ms: cluster.timeout_ms,
                 brokers: Brokers {
                     count: cluster.brokers,
-                    of_old: cluster.of_old.clone(),
+                    of_old: cluster.legacy_brokers.clone(),
                     first_leader: 0,
-                    asked: cluster.asked || cluster.bucket,
+                    asked: cluster.discover_leaders || cluster.bucket,
                     bucket: cluster.bucket,
                 },
                 ..Plan::dull()

@@ -16,19 +16,19 @@
 //! | O3 | ordering | a producer's records appear in each partition in send order |
 //! | O4 | isolation | read_committed returns no record of an open or aborted transaction |
 //! | O5 | atomicity | a transaction is visible in all its partitions or in none |
-//! | O6 | last stable offset | the LSO is the first offset of the oldest open transaction or the high watermark, and never decreases |
-//! | O7 | aborted transactions | a Fetch response lists every relevant aborted transaction and hides no other record |
-//! | O8 | stable decisions | an acknowledged commit or abort is never reversed |
+//! | O6 | last-stable-offset | the LSO is the first offset of the oldest open transaction or the high watermark, and never decreases |
+//! | O7 | aborted-transactions | a Fetch response lists every relevant aborted transaction and hides no other record |
+//! | O8 | stable-decisions | an acknowledged commit or abort is never reversed |
 //! | O9 | epochs | producer, coordinator and leader epochs never decrease, and a transaction has one outcome |
 //! | O10 | fencing | once a new epoch is acknowledged, no write from an older epoch is accepted |
 //! | O11 | groups | offsets commit atomically with their transaction, each consumed record is processed once, and a partition has one owner |
 //! | O12 | recovery | a node started from only the durable data serves everything that was acknowledged or fetched |
-//! | O13 | coordinator linearizability | a sequential coordinator could have returned every response, and a correct producer is not rejected |
+//! | O13 | coordinator-linearizability | a sequential coordinator could have returned every response, and a correct producer is not rejected |
 //! | O14 | liveness | after faults stop, all open transactions end and all clients make progress |
-//! | O15 | two-phase commit | a transaction is visible if and only if the external database committed it |
-//! | O16 | file regions | a file region in a response contains complete batches |
-//! | O17 | unknown files | the broker does not change files in its data directory that are not its own |
-//! | O18 | internal records | the broker's internal records fit the size limits of its logs |
+//! | O15 | two-phase-commit | a transaction is visible if and only if the external database committed it |
+//! | O16 | file-regions | a file region in a response contains complete batches |
+//! | O17 | unknown-files | the broker does not change files in its data directory that are not its own |
+//! | O18 | internal-records | the broker's internal records fit the size limits of its logs |
 //! | O19 | authorization | a read or write is served if and only if the ACLs allow it |
 //! | O20 | conformance | a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses |
 
@@ -64,6 +64,30 @@ use core::fmt;
 pub use self::facts::Facts;
 use crate::history::History;
 
+/// The names of the oracles, starting with O1.
+const NAMES: [&str; 20] = [
+    "durability",
+    "duplicates",
+    "ordering",
+    "isolation",
+    "atomicity",
+    "last-stable-offset",
+    "aborted-transactions",
+    "stable-decisions",
+    "epochs",
+    "fencing",
+    "groups",
+    "recovery",
+    "coordinator-linearizability",
+    "liveness",
+    "two-phase-commit",
+    "file-regions",
+    "unknown-files",
+    "internal-records",
+    "authorization",
+    "conformance",
+];
+
 /// A violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
@@ -74,6 +98,13 @@ pub struct Violation {
 }
 
 impl Violation {
+    /// Returns the oracle's name, for example `atomicity` for O5.
+    #[must_use]
+    pub fn oracle_name(&self) -> &'static str {
+        let index = usize::from(self.oracle).checked_sub(1);
+        index.and_then(|index| NAMES.get(index)).unwrap_or(&"unknown")
+    }
+
     /// Returns whether this is a liveness violation rather than a safety violation.
     #[must_use]
     pub const fn is_liveness(&self) -> bool {
@@ -83,7 +114,8 @@ impl Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "O{}: {}", self.oracle, self.what)
+        // Scripts match the `O5:` prefix, so the name follows the colon.
+        write!(f, "O{}: [{}] {}", self.oracle, self.oracle_name(), self.what)
     }
 }
 

@@ -44,7 +44,7 @@ impl Script {
                     continue;
                 }
                 "leave" => Going::Leaves,
-                "die" => Going::Dies,
+                "crash" | "die" => Going::Dies,
                 _ => return Err(error()),
             };
             if stays.is_empty() {

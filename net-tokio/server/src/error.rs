@@ -1,22 +1,22 @@
-//! Why a server could not serve.
+//! Errors that prevent the server from starting or force it to stop.
 
 use std::io;
 
-/// Why a server could not serve.
+/// An error that prevents the server from starting or forces it to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The address is taken.
+    /// Another process is bound to the address.
     #[error("the address {0} is in use by another process")]
     AddressInUse(String),
-    /// The address cannot be listened on for another reason.
+    /// Binding to the address failed for another reason.
     #[error("cannot listen on {address}: {error}")]
     Listen {
-        /// The address.
+        /// The address of the listener.
         address: String,
-        /// What the system said.
+        /// The error from the operating system.
         error: io::Error,
     },
-    /// It is one of several and can be none.
+    /// A clustered broker cannot join the cluster or stay in it. Contains the reason.
     #[error("{0}")]
     Unusable(String),
     /// A thread could not be started.

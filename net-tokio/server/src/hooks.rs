@@ -65,8 +65,8 @@ pub trait Hooks: Send + Sync {
     /// Returns the subscriber that receives coverage marks while the node runs.
     fn mark_subscriber(&self) -> &Dispatch;
 
-    /// Called before each output of the node. Returns true if the broker crashed at a coverage mark,
-    /// which discards the remaining outputs.
+    /// Called before each output of the node. Returns true if the broker crashed at a coverage
+    /// mark, which discards the remaining outputs.
     fn crashed_at_mark(&self) -> bool;
 
     /// Returns whether the node must defer transaction markers during the next input.

@@ -19,7 +19,7 @@
 //!   the broker stops reading from sockets and keeps working.
 //! * A panic in the node or in an I/O worker ends the process, so the broker never serves after an
 //!   invariant is broken.
-//! * Fault injection lives in another crate and attaches through [`hooks::Hooks`].
+//! * Fault injection is in another crate and attaches through [`hooks::Hooks`].
 
 #![cfg_attr(madsim, expect(dead_code, reason = "a simulated broker serves no metrics"))]
 

@@ -1,19 +1,19 @@
-//! How far a broker's life has come, which all that belongs to it watches.
+//! The lifecycle state of a server, which all of its tasks and threads watch.
 
 use tokio::sync::watch;
 
-/// How far a broker's life has come. Only ever goes up.
+/// The lifecycle state of a server. It only moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// It serves.
+    /// The server is running.
     Run,
-    /// It is to stop cleanly.
+    /// The server must shut down cleanly.
     Stop,
-    /// It is to drop everything, as if its process had been killed.
+    /// The server must stop immediately, as if its process had been killed.
     Kill,
 }
 
-/// Returns when the phase is `least` or later; never when it can no longer come.
+/// Waits until the state is `least` or later. Never returns if the sender is dropped before then.
 pub async fn reached(phase: &mut watch::Receiver<Phase>, least: Phase) {
     if phase.wait_for(|phase| *phase >= least).await.is_err() {
         std::future::pending::<()>().await;

@@ -1,12 +1,12 @@
-//! The [`Node`] as a machine that is driven: feeds it inputs, drains it, routes its outputs. And
-//! its owner, the thread that drives it when nobody else does.
+//! Drives the [`Node`]: passes inputs to it, drains its outputs and routes them.
 //!
-//! The drain rule holds after each `handle`. Finished file operations go before requests, so that
-//! a flood of requests cannot keep answers from leaving. Nobody who drives ever waits for a
-//! receiver of the outputs, which is why no cycle of full queues can stop the node.
+//! All outputs are drained after each call to `handle`. File operation results are handled before
+//! requests, so that a flood of requests cannot delay responses. The driving thread never blocks on
+//! a receiver of outputs, so full queues cannot deadlock the node.
 //!
-//! Who drives ([`crate::dispatch::combiner`]): a connection with a request, a lane with a result, and the owner
-//! for the start, the timers, the end, and whatever is too much for a guest.
+//! Several threads take turns driving the node (see [`crate::dispatch::combiner`]): a connection
+//! that submits a request, an I/O worker that submits a result, and the owner thread. The owner
+//! handles startup, timers, shutdown and any work that exceeds a submitter's budget.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,41 +35,41 @@ use crate::logging;
 use crate::metrics::Meters;
 use crate::storage::{disk_usage, file_regions};
 
-/// The node, and everything that is needed to drive it.
+/// The node and the state needed to drive it.
 pub(crate) struct NodeMachine {
     node: Node,
     clock: NodeClock,
     /// The test hooks, if any.
     hooks: Option<Arc<dyn Hooks>>,
-    /// Whether the node holds markers back.
+    /// Whether the node is deferring transaction markers.
     holds_markers: bool,
     meters: Arc<Meters>,
     lanes: Lanes,
-    /// To the bucket and the other members, where it is one of several.
+    /// Access to the bucket and the other brokers. `None` for a standalone broker.
     ways: Option<Ways>,
     notices: mpsc::UnboundedSender<Notice>,
-    /// Told what the metadata say of listeners and connections.
+    /// Publishes the dynamic listener and connection configuration from the metadata.
     live: watch::Sender<Option<LiveSettings>>,
-    /// Up to where the metadata were looked at for that.
+    /// The metadata offset at which the dynamic configuration was last read.
     live_at: Offset,
     log_levels: LogLevels,
     phase: watch::Receiver<Phase>,
     routes: Routes,
     traffic: Traffic<Event>,
-    /// File operations that were done on the spot and not taken in yet.
+    /// Results of inline file operations that have not been passed to the node yet.
     done: VecDeque<(Ticket, FileResult)>,
     node_id: NodeId,
-    /// Whether clients do only what the metadata allows them.
+    /// Whether ACLs are enforced.
     has_authorizer: bool,
-    /// Whether the node does not serve yet.
+    /// True until the node is ready to serve requests.
     starting: bool,
-    /// What is asked of passwords before the node knows them.
+    /// SCRAM credential lookups that wait for the node to load its metadata.
     lookups: Vec<Lookup>,
     stopped: bool,
 }
 
 impl NodeMachine {
-    /// A node before its start.
+    /// Creates the driver for a node that has not started yet.
     pub(crate) fn new(
         (node, node_id, has_authorizer): (Node, NodeId, bool),
         (lanes, traffic, ways, meters): (Lanes, Traffic<Event>, Option<Ways>, Arc<Meters>),
@@ -101,7 +101,8 @@ impl NodeMachine {
     }
 
     fn arrive(&mut self, event: Event) {
-        // Answers of a member wait for the bucket, which is the faster the more it gets at once.
+        // A clustered broker bypasses the scheduler. Its responses wait for the bucket, where
+        // larger writes give higher throughput.
         let event = match event.origin().filter(|_| self.ways.is_none()) {
             Some((conn, weight)) => self.traffic.arrive(self.clock.at(), conn, weight, event),
             None => Some(event),
@@ -117,14 +118,19 @@ impl NodeMachine {
             Event::Opened(conn, host) => Input::ConnectionOpened { conn, host },
             Event::LoggedIn(conn, principal) => Input::LoggedIn { conn, principal },
             Event::Credential(lookup) => return self.look_up(lookup),
-            Event::Ping(answer) => return answer.send(()).unwrap_or(()),
+            Event::Ping(answer) => {
+                // The requester may have given up.
+                let _ = answer.send(());
+                return;
+            }
             Event::Look(mut survey, answer) => {
                 let now = self.clock.now();
                 let is_all = self.node.view().look(&mut survey);
                 self.meters.was_busy(self.clock.instant(now.at).elapsed());
-                // Who asked may be gone.
                 let looked = Looked { survey, is_all, wall_ms: now.wall_ms };
-                return answer.send(looked).unwrap_or_else(drop);
+                // The requester may have given up.
+                let _ = answer.send(looked);
+                return;
             }
             Event::Closed(conn) => {
                 self.routes.closed(conn);
@@ -134,7 +140,8 @@ impl NodeMachine {
         self.feed(input);
     }
 
-    /// Takes all that waits of one connection, or of every one, and `then` what ends it.
+    /// Passes the queued events of `conn`, or of all connections, to the node. Then calls `then`,
+    /// unless the node has stopped.
     fn after_release(&mut self, conn: Option<ConnId>, then: impl FnOnce(&mut Self)) {
         for event in self.traffic.release(conn) {
             self.take(event);
@@ -145,7 +152,8 @@ impl NodeMachine {
         then(self);
     }
 
-    /// Takes what waits and may go now; whether there was any.
+    /// Passes to the node every queued event that the scheduler admits now. Returns whether there
+    /// was one.
     fn let_in(&mut self, now: Timestamp) -> bool {
         let mut any = false;
         loop {
@@ -160,8 +168,8 @@ impl NodeMachine {
         }
     }
 
-    /// The node begins the journal's next write as soon as it learns that the last one has ended: what
-    /// is to go along has to be there before.
+    /// Handles the result of a file operation. The node starts the next journal write as soon as it
+    /// learns that the previous one completed, so requests for that write must be admitted first.
     fn file_done(&mut self, ticket: Ticket, result: FileResult) {
         if self.node.view().persists_turns(ticket) {
             let now = self.clock.at();
@@ -181,15 +189,15 @@ impl NodeMachine {
         Input::Request { id, conn, version, client_id, request }
     }
 
-    /// Says what is known of a password, as soon as that can be known.
+    /// Responds to a SCRAM credential lookup, or defers it until the node is ready.
     fn look_up(&mut self, lookup: Lookup) {
         if self.starting {
             return self.lookups.push(lookup);
         }
         let Lookup { mechanism, user, answer } = lookup;
         let known = self.node.view().access().scram(&user, mechanism);
-        // Who asked may be gone.
-        answer.send(known.cloned()).unwrap_or(());
+        // The connection may have closed.
+        let _ = answer.send(known.cloned());
     }
 
     fn answer(&mut self, id: RequestId, answer: Answer) {
@@ -200,23 +208,29 @@ impl NodeMachine {
         });
     }
 
-    /// Says which rules of the metadata hold for nobody: whoever made them may believe that they do.
+    /// Warns about ACLs and other metadata that are not enforced, because the operator may assume
+    /// that they are.
     fn warn_of_rules(&self) {
         let (entries, unenforced) =
             (self.node.view().access().acls.len(), self.node.view().unenforced());
         if entries > 0 && !self.has_authorizer {
             tracing::warn!(
-                "{entries} access control entries hold for nobody: set authorizer.class.name"
+                acls = entries,
+                "ACLs are not enforced because authorizer.class.name is not set"
             );
         }
         if !unenforced.is_empty() {
-            tracing::warn!("kept, and not enforced: {unenforced}");
+            tracing::warn!(
+                entries = %unenforced,
+                "the metadata contains entries that this version stores but does not enforce"
+            );
         }
     }
 
-    /// Hands the node one input and drains it.
+    /// Passes one input to the node and drains its outputs.
     fn feed(&mut self, input: Input) {
-        // A test may want to be told of a decision before any of its markers is written.
+        // A test may need to observe a commit or abort decision before any of its markers is
+        // written.
         if self.hooks.as_ref().is_some_and(|hooks| hooks.may_hold_markers()) {
             self.holds_markers = true;
             self.step(Input::HoldMarkers(true));
@@ -225,7 +239,7 @@ impl NodeMachine {
         self.release_markers();
     }
 
-    /// Writes the markers that are held, unless a test wants them held; whether it did.
+    /// Releases the deferred markers unless the hooks still hold them. Returns whether it did.
     fn release_markers(&mut self) -> bool {
         let wants_held = || self.hooks.as_ref().is_some_and(|hooks| hooks.holds_markers());
         if !self.holds_markers || self.is_over() || wants_held() {
@@ -236,8 +250,9 @@ impl NodeMachine {
         true
     }
 
-    /// One of several gives some answers only while nobody can lead in its place: that has to be true
-    /// after it has read what it says.
+    /// Returns the time to pass to `poll_output`. A clustered broker may send some responses only
+    /// while its lease is valid. That must still hold after the response was built, so the clock is
+    /// read again.
     fn now_for_outputs(&self, input: Now) -> Now {
         if self.ways.is_some() { self.clock.now() } else { input }
     }
@@ -250,7 +265,7 @@ impl NodeMachine {
         let _subscribed = subscriber.map(tracing::dispatcher::set_default);
         self.node.handle(now, input);
         while let Some(output) = self.node.poll_output(self.now_for_outputs(now)) {
-            // Who dies at a point takes along what it was about to say and write there.
+            // An injected crash discards the outputs that are still pending.
             if self.hooks.as_ref().is_some_and(|hooks| hooks.crashed_at_mark()) {
                 return;
             }
@@ -277,19 +292,22 @@ impl NodeMachine {
                     self.starting = false;
                     std::mem::take(&mut self.lookups).into_iter().for_each(|one| self.look_up(one));
                     self.warn_of_rules();
-                    self.notices.send(Notice::Ready).unwrap_or(());
+                    // The server may already have stopped.
+                    let _ = self.notices.send(Notice::Ready);
                 }
                 Output::Job { ticket, job } => self.lanes.submit_job(ticket, job),
                 Output::Cluster(output) => {
-                    let ways = self.ways.as_ref().expect("a sole node asks nothing of a cluster");
+                    let ways =
+                        self.ways.as_ref().expect("only a clustered node emits cluster outputs");
                     ways.know(self.node.view().members());
                     ways.submit(output);
                 }
                 Output::Fault { reason } => {
-                    tracing::error!(reason, "the node is at fault");
-                    // Others can lead in its place, and a new life may do better.
+                    tracing::error!(reason, "the broker encountered a fatal error");
+                    // Shut down, so that other brokers take over. A new incarnation may succeed.
                     if self.ways.is_some() {
-                        self.notices.send(Notice::Unusable(reason)).unwrap_or(());
+                        // The server may already have stopped.
+                        let _ = self.notices.send(Notice::Unusable(reason));
                     }
                 }
                 Output::Stopped => self.stopped = true,
@@ -301,19 +319,22 @@ impl NodeMachine {
             self.routes.handled(id, done);
         }
         if self.stopped {
-            self.notices.send(Notice::Stopped).unwrap_or(());
+            // The server may already have stopped.
+            let _ = self.notices.send(Notice::Stopped);
         }
         self.tell_of_changes(is_news);
     }
 
-    /// Tells others what concerns them of the node's state. Only `is_news` changes who is there.
+    /// Publishes changes in the node's state to the rest of the server. Cluster membership can only
+    /// have changed if `may_change_membership` is set.
     fn tell_of_changes(&mut self, is_news: bool) {
         let view = self.node.view();
         if let Some(ways) = self.ways.as_ref().filter(|_| is_news) {
             ways.know(view.members());
             let (is_member, meter) = (view.is_in_bucket(), &self.meters.bucket);
             if is_member != meter.was_member() {
-                self.notices.send(Notice::Member(is_member)).unwrap_or(());
+                // The server may already have stopped.
+                let _ = self.notices.send(Notice::Member(is_member));
             }
             meter.set_lag(view.lag());
             meter.is_member(is_member, view.members(), self.node_id);
@@ -356,7 +377,7 @@ impl Machine for NodeMachine {
             }
             Next::Event(event) => self.arrive(event),
         }
-        // A busy node's timers are not kept waiting by its requests.
+        // Check timers after every input, so that requests cannot starve them.
         if !self.stopped {
             self.tick_when_due();
         }
@@ -398,7 +419,7 @@ impl Machine for NodeMachine {
     }
 }
 
-/// The owner: lives the node's life, from `Start` to `Stopped` or to the kill.
+/// Runs the owner thread: starts the node and drives it until it stops or is killed.
 pub(crate) async fn own(mut machine: NodeMachine, node: Arc<Driven<NodeMachine>>) {
     let (mut clock, mut phase) = (machine.clock.clone(), machine.phase.clone());
     machine.feed(Input::Start);

@@ -1,8 +1,12 @@
-//! The server: accepts connections, owns the phases of a life, joins everything at its end.
+//! The server: starts the node and its workers, accepts connections, and joins all tasks at
+//! shutdown.
 //!
-//! A clean stop goes: no new connections, idle ones close; those with a request in the node have
-//! [`STOP_GRACE`] to see its answer; then the node writes its last checkpoint; then all is over. One of
-//! several brokers hands over what it leads before all that.
+//! A clean shutdown has these steps:
+//!
+//! 1. A clustered broker hands over the partitions that it leads.
+//! 2. The listeners and the idle connections are closed.
+//! 3. Requests in flight get [`STOP_GRACE`] to complete.
+//! 4. The node writes its final checkpoint.
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -42,25 +46,26 @@ use crate::node_driver::NodeMachine;
 use crate::shutdown::{Next, Serving, late};
 use crate::storage::Files;
 
-/// How long requests that are in the node when a stop begins may take to be answered.
+/// The time that requests in flight have to complete after shutdown begins.
 pub const STOP_GRACE: Duration = Duration::from_secs(2);
 
-/// What a server gets from the world it runs in.
+/// The environment in which a server runs.
 pub struct Env {
-    /// Its data directory.
+    /// The data directory.
     pub files: Arc<dyn Files>,
-    /// 128 bits that differ in each life.
+    /// Random bits that must differ for each run of the server.
     pub entropy: u128,
-    /// Ends its life.
+    /// The signal to shut down or kill the server.
     pub phase: watch::Receiver<Phase>,
-    /// Told the address once it serves.
+    /// Called with the address of the first listener when the server is ready.
     pub on_ready: Box<dyn FnOnce(SocketAddr) + Send>,
 }
 
-/// Serves until the phase says otherwise.
+/// Runs the server until `env.phase` requests a shutdown or a kill.
 ///
 /// # Errors
-/// When it cannot listen, or start its threads.
+/// Fails if a listener cannot be bound, a thread cannot be started, or a clustered broker cannot
+/// stay in the cluster.
 pub async fn serve(settings: Settings, env: Env) -> Result<(), ServeError> {
     serve_with_hooks(settings, env, None).await
 }
@@ -116,18 +121,21 @@ pub async fn serve_with_hooks(
         };
         match next {
             Next::GoOn => {}
-            Next::Leave => life.node.urge_owner(Urgent::Stop).unwrap_or(()),
+            Next::Leave => {
+                // This fails only if the node has already stopped.
+                let _ = life.node.urge_owner(Urgent::Stop);
+            }
             Next::End => break,
         }
     }
-    // Ends what is served over HTTP.
+    // Dropping the sender stops the HTTP server.
     drop(serving.ready);
     doors.shut().await;
     if let Some(http) = http {
         http.ended().await;
     }
     match serving.unusable {
-        // What is still under way ends with the process.
+        // Work that is still in flight ends when the process exits.
         Some(reason) => Err(ServeError::Unusable(reason)),
         None => {
             life.end(phase).await;
@@ -136,26 +144,26 @@ pub async fn serve_with_hooks(
     }
 }
 
-/// The next connection, as soon as there is a place for one. May be dropped half way.
+/// Waits for a free connection slot and then for the next connection. Cancel safe.
 async fn next(admission: &Admission, doors: &mut Doors) -> (Permit, Incoming) {
     (admission.free().await, doors.next().await)
 }
 
-/// One life of a broker: the node and its owner, its lanes, its connections.
+/// A running server: the node, its worker threads and its connections.
 struct Life {
     shared: Arc<Shared>,
     node: Arc<Driven<NodeMachine>>,
     notices: mpsc::UnboundedReceiver<Notice>,
     workers: Vec<Worker>,
-    /// What connections obey: the life's phase, and a cut once the node has stopped.
+    /// The lifecycle state that connections watch. It becomes `Kill` once the node has stopped.
     connections: watch::Sender<Phase>,
-    /// Each connection holds a sender; the receiver ends with the last of them.
+    /// Each connection holds a sender, so the receiver closes when the last connection ends.
     alive: (mpsc::Sender<()>, mpsc::Receiver<()>),
     last_conn: u64,
-    /// What holds for those who come by each door.
+    /// The current state of each listener.
     gates: watch::Receiver<Gates>,
     admission: Arc<Admission>,
-    /// Whether it is one of several, and has to hand over what it leads.
+    /// Whether the broker is clustered and must hand over its partitions before it stops.
     is_member: bool,
 }
 
@@ -182,7 +190,7 @@ impl Life {
         .map_err(ServeError::Thread)?;
         let mut broker = settings.broker_config(locals[0], env.entropy);
         (broker.listeners, broker.advertised_listeners) = written(&served);
-        // Beyond them connections wait, and so do their peers.
+        // When the queue is full, connections stop reading, which applies backpressure to clients.
         let queued_max = usize::try_from(broker.queued_max_requests).unwrap_or(1);
         let plan = Plan::read(settings)?;
         let node = Arc::new(Driven::new(queued_max));
@@ -196,8 +204,8 @@ impl Life {
         let has_authorizer = broker.authorizer_class_name.is_some();
         let is_member = plan.is_some();
         let ways = plan.map(|plan| {
-            let told = (Arc::clone(&meters), notice.clone());
-            let (ways, worker) = Ways::start(plan, &node, &env.phase, told, members)?;
+            let reporting = (Arc::clone(&meters), notice.clone());
+            let (ways, worker) = Ways::start(plan, &node, &env.phase, reporting, members)?;
             workers.push(worker);
             Ok(ways)
         });
@@ -234,12 +242,13 @@ impl Life {
         let place = match self.admission.take(free, peer.ip()) {
             Ok(place) => place,
             Err(Refused::TooMany) => {
-                let reason = "max.connections.per.ip are open from its address";
-                tracing::warn!(%peer, reason, "refused a connection");
+                let reason = "the client address has reached max.connections.per.ip";
+                tracing::warn!(%peer, reason, "rejected connection");
                 return;
             }
             Err(Refused::TooFast(wait, place)) => {
-                tracing::warn!(%peer, "refused a connection: too many a second from its address");
+                let reason = "the client address exceeded its connection_creation_rate quota";
+                tracing::warn!(%peer, reason, "rejected connection");
                 let mut phase = self.connections.subscribe();
                 tokio::spawn(async move {
                     tokio::select! {
@@ -268,7 +277,7 @@ impl Life {
         });
     }
 
-    /// Ends the life: cleanly when the phase is `Stop`, at once when it is `Kill`.
+    /// Stops the server: cleanly if the state is `Stop`, immediately if it is `Kill`.
     async fn end(self, mut phase: watch::Receiver<Phase>) {
         let Self { shared, node, mut notices, workers, connections, alive, .. } = self;
         drop(shared);
@@ -277,10 +286,13 @@ impl Life {
         let clean = async {
             connections.send_replace(Phase::Stop);
             tokio::time::timeout(STOP_GRACE, others.recv()).await.unwrap_or_else(|_| {
-                tracing::info!("requests are left unanswered by the stop");
+                tracing::info!(
+                    "shutdown grace period expired; closing connections with requests in flight"
+                );
                 None
             });
-            node.urge_owner(Urgent::Stop).unwrap_or(());
+            // This fails only if the node has already stopped.
+            let _ = node.urge_owner(Urgent::Stop);
             while let Some(notice) = notices.recv().await {
                 if notice == Notice::Stopped {
                     break;
@@ -293,7 +305,8 @@ impl Life {
             () = clean => {}
         }
         connections.send_replace(Phase::Kill);
-        // `Stopped` or the kill has ended the node's owner. Its lanes end with the node.
+        // The owner thread exits after `Stopped` or a kill. The I/O workers exit when the node is
+        // dropped.
         for worker in workers {
             worker.ended().await;
         }
@@ -301,15 +314,16 @@ impl Life {
     }
 }
 
-/// One for each listener: those without settings ask for nothing.
+/// Returns the security configuration of each listener. The default is plaintext without
+/// authentication.
 fn guards(settings: &Settings) -> Vec<Arc<Guard>> {
     let given = settings.guards.iter().cloned();
     let all = given.chain(std::iter::repeat_with(|| Arc::new(Guard::open())));
     all.take(settings.further.len() + 1).collect()
 }
 
-/// What holds for the clients of each listener. The node itself speaks for the first of them, and tells
-/// them its own address.
+/// Returns the initial state of each listener. The node already advertises the first listener's
+/// address, so only responses on the other listeners need to be rewritten.
 fn gates(
     settings: &Settings,
     guards: Vec<Arc<Guard>>,
@@ -319,7 +333,12 @@ fn gates(
     let gate = |(index, (Served { name, local, told }, guard)): (usize, (&Served, Arc<Guard>))| {
         let advertised = (index > 0).then(|| {
             let address = listeners::address(told);
-            tracing::info!("{name} listens on {local}; its clients are told {address}");
+            tracing::info!(
+                listener = %name,
+                address = %local,
+                advertised = %address,
+                "started listener"
+            );
             Advertised::new((settings.broker.node_id, name), told.clone(), members.clone())
         });
         Arc::new(Gate { name: name.clone(), guard, advertised })
@@ -327,7 +346,7 @@ fn gates(
     served.iter().zip(guards).enumerate().map(gate).collect()
 }
 
-/// `listeners` and `advertised.listeners`, as they came out.
+/// Returns the effective values of `listeners` and `advertised.listeners`.
 fn written(served: &[Served]) -> (String, String) {
     let all =
         |one: &dyn Fn(&Served) -> String| served.iter().map(one).collect::<Vec<_>>().join(",");

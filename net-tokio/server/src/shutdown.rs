@@ -1,7 +1,7 @@
-//! Until when a server takes connections, and what it says of itself meanwhile.
+//! Decides when the server stops accepting connections, and tracks its readiness.
 //!
-//! A broker that is alone takes none any more as soon as it is told to stop. One of several first hands
-//! over what it leads, and serves its clients until others lead.
+//! A standalone broker stops accepting as soon as shutdown is requested. A clustered broker first
+//! hands over its partitions, and serves clients until other brokers lead them.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,41 +12,41 @@ use tokio::time::Instant;
 use crate::dispatch::events::Notice;
 use crate::lifecycle::Phase;
 
-/// How long a member of a cluster may take to hand over what it leads.
+/// The time limit for a clustered broker to hand over its partitions.
 const LEAVE_TIME: Duration = Duration::from_secs(20);
 
-/// A server that takes connections.
+/// The state of the accept loop.
 pub(crate) struct Serving {
     pub(crate) local: SocketAddr,
-    /// Told the address, once the node serves.
+    /// Called with the local address when the node is ready.
     pub(crate) on_ready: Option<Box<dyn FnOnce(SocketAddr) + Send>>,
-    /// Whether clients are to come here.
+    /// Whether the broker reports itself as ready for new clients.
     pub(crate) ready: watch::Sender<bool>,
-    /// Whether it is one of several.
+    /// Whether the broker is clustered.
     pub(crate) is_member: bool,
-    /// Set while it hands over.
+    /// The deadline of the handover, while one is in progress.
     pub(crate) leaves_until: Option<Instant>,
-    /// Why it can be none of them.
+    /// The error that forces a clustered broker to leave the cluster.
     pub(crate) unusable: Option<String>,
 }
 
-/// What follows.
+/// The next action of the accept loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     GoOn,
-    /// The node is to hand over.
+    /// Start the handover.
     Leave,
-    /// No more connections.
+    /// Stop accepting connections.
     End,
 }
 
 impl Serving {
-    /// The phase that changes something.
+    /// Returns the next lifecycle state that requires an action.
     pub(crate) const fn next_phase(&self) -> Phase {
         if self.leaves_until.is_some() { Phase::Kill } else { Phase::Stop }
     }
 
-    /// That phase has come.
+    /// Handles the transition to the state that [`Self::next_phase`] returned.
     pub(crate) fn phase_came(&mut self) -> Next {
         if self.is_member && self.leaves_until.is_none() { self.leave() } else { Next::End }
     }
@@ -57,7 +57,7 @@ impl Serving {
         Next::Leave
     }
 
-    /// The node has said something, or is gone.
+    /// Handles a notification from the node. `None` means that the node was dropped.
     pub(crate) fn heard(&mut self, notice: Option<Notice>) -> Next {
         match notice {
             Some(Notice::Ready) => {
@@ -76,25 +76,28 @@ impl Serving {
             Some(Notice::Unusable(reason)) => {
                 self.unusable.get_or_insert(reason);
                 match (&self.on_ready, self.leaves_until) {
-                    // Who has never served leads nothing.
+                    // A broker that was never ready has no partitions to hand over.
                     (Some(_), _) => Next::End,
                     (None, None) => self.leave(),
                     (None, Some(_)) => Next::GoOn,
                 }
             }
-            // Nobody asked a broker that is alone to stop: it is over only if it was killed.
+            // A standalone node is not stopped until after the accept loop, so it can only end here
+            // if it was killed.
             Some(Notice::Stopped) | None => Next::End,
         }
     }
 }
 
-/// Returns when handing over takes too long.
+/// Waits until the handover deadline, if there is one, has passed.
 pub(crate) async fn late(leaves_until: Option<Instant>) -> Next {
     match leaves_until {
         Some(until) => tokio::time::sleep_until(until).await,
         None => std::future::pending().await,
     }
-    tracing::warn!("nobody has taken over in time: others lead when the lease is over");
+    tracing::warn!(
+        "partition handover timed out; other brokers will take over when the lease expires"
+    );
     Next::End
 }
 
@@ -105,7 +108,7 @@ mod tests {
     fn serving(is_member: bool) -> (Serving, watch::Receiver<bool>) {
         let (ready, is_ready) = watch::channel(false);
         let serving = Serving {
-            local: "127.0.0.1:1".parse().expect("an address"),
+            local: "127.0.0.1:1".parse().expect("valid address"),
             on_ready: Some(Box::new(|_| {})),
             ready,
             is_member,
@@ -116,20 +119,24 @@ mod tests {
     }
 
     #[test]
-    fn only_a_member_serves_on_while_others_take_over() {
+    fn only_clustered_broker_keeps_serving_during_handover() {
         for (is_member, next) in [(true, Next::Leave), (false, Next::End)] {
             let (mut serving, is_ready) = serving(is_member);
             assert_eq!(serving.heard(Some(Notice::Ready)), Next::GoOn);
             assert!(*is_ready.borrow());
             assert_eq!(serving.next_phase(), Phase::Stop);
             assert_eq!(serving.phase_came(), next);
-            assert_eq!(*is_ready.borrow(), !is_member, "new clients are sent elsewhere");
+            assert_eq!(
+                *is_ready.borrow(),
+                !is_member,
+                "the broker is not ready during the handover"
+            );
             assert_eq!(serving.heard(Some(Notice::Stopped)), Next::End);
         }
     }
 
     #[test]
-    fn clients_are_to_come_only_while_it_is_a_member_that_serves() {
+    fn broker_is_ready_only_while_started_and_in_cluster() {
         let (mut serving, is_ready) = serving(true);
         for (notice, expected) in [
             (Notice::Member(true), false),
@@ -142,11 +149,11 @@ mod tests {
         }
         serving.phase_came();
         serving.heard(Some(Notice::Member(true)));
-        assert!(!*is_ready.borrow(), "it leaves");
+        assert!(!*is_ready.borrow(), "the broker is not ready while it leaves");
     }
 
     #[test]
-    fn a_member_that_can_be_none_hands_over_first_if_it_leads_anything() {
+    fn fatal_error_triggers_handover_only_if_broker_was_ready() {
         let reason = || Some(Notice::Unusable("why".to_owned()));
         let (mut new, _seen) = serving(true);
         assert_eq!(new.heard(reason()), Next::End);

@@ -1,5 +1,5 @@
-//! The bucket that all members of a cluster share: whatever the crate `object_store` can create
-//! objects in, if they are not there yet.
+//! The client for the bucket that all brokers of a cluster share. The bucket is a local directory
+//! or an object store for which `object_store` supports conditional PUTs.
 
 use std::error::Error as _;
 use std::fmt;
@@ -22,29 +22,30 @@ use object_store::{
 use tokio::time::timeout;
 use verdict_core::cluster::{BucketOp, BucketOutcome};
 
-/// The slowest that a bucket may be beyond its time for an operation of no size.
+/// The minimum expected transfer rate. It extends the timeout of a PUT in proportion to its size.
 const BYTES_PER_SECOND: usize = 256 * 1024;
 
-/// Objects are as large as they are; how long one may take is decided here and not by the client.
+/// Effectively disables the HTTP client's own timeout, because this module applies timeouts that
+/// allow for large objects.
 const CLIENT_TIMEOUT: &str = "1h";
 
-/// Room made for an object before it comes at most.
+/// The maximum buffer size to preallocate for a GET.
 const ROOM_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
-/// A bucket, by a name as people write it.
+/// A client for one bucket.
 pub struct Bucket {
     name: String,
     store: Arc<dyn ObjectStore>,
-    /// How long it may give no sign of life.
+    /// The maximum time that an operation may go without progress.
     patience: Duration,
 }
 
-/// Why it did not do an operation, or did not say that it has.
+/// The failure of a bucket operation. The operation may still have taken effect.
 #[derive(Debug)]
 pub enum Trouble {
-    /// It said so.
+    /// The object store returned an error.
     Refused(Error),
-    /// It said nothing.
+    /// The operation timed out.
     Silent,
 }
 
@@ -52,12 +53,13 @@ impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Refused(error) => f.write_str(&in_short(&error.to_string())),
-            Self::Silent => f.write_str("it gave no answer in time"),
+            Self::Silent => f.write_str("the request timed out"),
         }
     }
 }
 
-/// What an error says. Stores answer with a page of XML, of which two elements are for people.
+/// Shortens an error message. Object stores return an XML document, of which only `Code` and
+/// `Message` are useful.
 fn in_short(error: &str) -> String {
     let element = |name: &str| {
         let (_, rest) = error.split_once(&format!("<{name}>"))?;
@@ -69,11 +71,11 @@ fn in_short(error: &str) -> String {
     }
 }
 
-/// Letters of an error without such elements that are passed on.
+/// The maximum number of characters to keep of an error without those elements.
 const SAID_MAX: usize = 400;
 
 impl Trouble {
-    /// Whether it is none that passes: a bucket that never did anything else cannot be used.
+    /// Returns whether retrying cannot fix the error, as with missing permissions.
     pub fn is_lasting(&self, op: &str) -> bool {
         let Self::Refused(error) = self else { return false };
         match error {
@@ -83,7 +85,7 @@ impl Trouble {
             | Error::NotImplemented { .. }
             | Error::UnknownConfigurationKey { .. }
             | Error::InvalidPath { .. } => true,
-            // Of the bucket itself.
+            // For a PUT, this means that the bucket itself does not exist.
             Error::NotFound { .. } => op == "create",
             other => {
                 let mut cause = other.source();
@@ -108,22 +110,24 @@ impl Trouble {
 }
 
 impl Bucket {
-    /// A bucket by its address, or a folder by its path. What else a store needs is in the
-    /// environment, under its makers' names. Nothing is asked of it yet.
+    /// Creates a client for a bucket URL or a directory path. Credentials and other options come
+    /// from the provider's standard environment variables. Sends no request.
     ///
     /// # Errors
-    /// What is wrong with the address or the environment, or with the folder.
+    /// Fails if the URL or the environment is invalid, or the directory cannot be created.
     pub fn open(name: &str, patience: Duration) -> std::result::Result<Self, String> {
-        let refused =
-            |error: &dyn fmt::Display| format!("the bucket {name} cannot be used: {error}");
+        let refused = |error: &dyn fmt::Display| format!("cannot use bucket {name}: {error}");
         let (scheme, rest) = name.split_once("://").unwrap_or(("file", name));
         let (bucket, inside) = rest.split_once('/').unwrap_or((rest, ""));
-        // It tries again by itself: what a repeated creation meets may be its own object.
+        // The core does the retrying, because it must know that a repeated conditional PUT may find
+        // its own object.
         let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
         let url = format!("{scheme}://{bucket}");
         let wait = ClientConfigKey::Timeout;
         let store: Result<Arc<dyn ObjectStore>> = match scheme {
-            _ if bucket.is_empty() && scheme != "file" => return Err(refused(&"it has no name")),
+            _ if bucket.is_empty() && scheme != "file" => {
+                return Err(refused(&"the URL has no bucket name"));
+            }
             "file" => {
                 let folder = Folder::new(rest);
                 std::fs::create_dir_all(folder).map_err(|error| refused(&error))?;
@@ -149,7 +153,8 @@ impl Bucket {
                 .build()
                 .map(|store| Arc::new(store) as _),
             other => {
-                let reason = format!("{other}:// is none of s3://, gs://, az:// and abfss://");
+                let reason =
+                    format!("unsupported scheme {other}://; use s3://, gs://, az:// or abfss://");
                 return Err(refused(&reason));
             }
         };
@@ -169,7 +174,7 @@ impl Bucket {
         &self.name
     }
 
-    /// Performs an operation. Whoever drops it does not know whether it was done.
+    /// Performs an operation. If the future is dropped, the outcome is unknown.
     pub async fn perform(&self, op: BucketOp) -> std::result::Result<BucketOutcome, Trouble> {
         match op {
             BucketOp::Create { key, data } => {
@@ -229,7 +234,7 @@ impl Bucket {
         Ok(BucketOutcome::Bytes(bytes.freeze()))
     }
 
-    /// The next sign of life.
+    /// Awaits one step of an operation, subject to the timeout.
     async fn next<T>(
         &self,
         sign: impl Future<Output = Result<T>>,
@@ -252,10 +257,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_creates_an_object_once_and_lists_what_is_there() {
+    async fn directory_bucket_supports_conditional_put_get_list_and_delete() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let name = folder.path().join("new/bucket").display().to_string();
-        let bucket = Bucket::open(&name, Duration::from_secs(10)).expect("a folder");
+        let bucket =
+            Bucket::open(&name, Duration::from_secs(10)).expect("open the directory as a bucket");
         let get = |key: &str| BucketOp::Get { key: key.to_owned() };
         let list = |folder: &str| BucketOp::List { folder: folder.to_owned() };
         let keys =
@@ -280,15 +286,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_bucket_is_refused_by_its_name() {
+    fn invalid_bucket_url_is_rejected() {
         for name in ["http://x/y", "s3://", "ftp://x"] {
             let refused = Bucket::open(name, Duration::ZERO).err().expect("refused");
-            assert!(refused.starts_with(&format!("the bucket {name} cannot be used")), "{refused}");
+            assert!(refused.starts_with(&format!("cannot use bucket {name}")), "{refused}");
         }
     }
 
     #[test]
-    fn of_a_page_of_xml_only_the_reason_is_told() {
+    fn xml_error_is_reduced_to_code_and_message() {
         let page =
             "403 Forbidden: <?xml?><Error><Code>AccessDenied</Code><Message>No.</Message></Error>";
         assert_eq!(in_short(page), "AccessDenied: No.");

@@ -1,7 +1,8 @@
-//! Operations on the bucket: many at once, each answered once.
+//! Runs bucket operations concurrently and reports exactly one result for each.
 //!
-//! Creations have places of their own, since commits wait for them. No failure is final: the core tries
-//! again what it needs. Only a bucket that has never done anything and says why is given up.
+//! PUTs have their own concurrency limit, because commits wait for them. Failures are reported to
+//! the core, which retries as needed. The broker gives up only on a permanent error that occurs
+//! before any operation has succeeded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,12 +18,12 @@ use super::bucket_client::{Bucket, Trouble};
 use crate::dispatch::events::Notice;
 use crate::metrics::Meters;
 
-/// Creations under way at once, and as many of all others.
+/// The maximum number of PUTs in flight. The same limit applies to all other operations combined.
 const AT_ONCE: usize = 64;
-/// Rest between two lines of the log about a bucket in trouble.
+/// The minimum interval between log lines about bucket failures.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
 
-/// Performs operations until nobody can ask for any.
+/// Performs operations until the node is dropped.
 pub(super) async fn run(
     (bucket, meters): (Bucket, Arc<Meters>),
     mut to_do: mpsc::UnboundedReceiver<(BucketTicket, BucketOp)>,
@@ -56,7 +57,8 @@ pub(super) async fn run(
                     }
                     Err(trouble) => {
                         if let Some(reason) = health.is_ill(&bucket, name, &trouble) {
-                            notices.send(Notice::Unusable(reason)).unwrap_or(());
+                            // The server may already have stopped.
+                            let _ = notices.send(Notice::Unusable(reason));
                         }
                         Err(BucketSilent)
                     }
@@ -73,11 +75,11 @@ pub(super) async fn run(
     }
 }
 
-/// What is known of the bucket's health, and what people were told of it.
+/// Tracks bucket failures and rate-limits the log lines about them.
 #[derive(Default)]
 struct Health {
     has_worked: bool,
-    /// Failures since the last line of the log.
+    /// The number of failures since the last log line.
     untold: u64,
     complained_at: Option<Instant>,
 }
@@ -87,19 +89,25 @@ impl Health {
         self.has_worked = true;
         if self.complained_at.is_some_and(|at| at.elapsed() >= COMPLAINT_PAUSE) {
             self.complained_at = None;
-            tracing::info!(bucket = bucket.name(), "the bucket answers");
+            tracing::info!(bucket = bucket.name(), "bucket operations are succeeding again");
         }
     }
 
-    /// Takes note of a failure; why the bucket cannot be used, if it cannot.
+    /// Records a failure. Returns an error message if the broker must give up on the bucket.
     fn is_ill(&mut self, bucket: &Bucket, op: &str, trouble: &Trouble) -> Option<String> {
         if !self.has_worked && trouble.is_lasting(op) {
-            return Some(format!("the bucket {} cannot be used: {trouble}", bucket.name()));
+            return Some(format!("cannot use bucket {}: {trouble}", bucket.name()));
         }
         self.untold += 1;
         if self.complained_at.is_none_or(|at| at.elapsed() >= COMPLAINT_PAUSE) {
             let (bucket, failures) = (bucket.name(), self.untold);
-            tracing::warn!(bucket, op, failures, "the bucket is tried again: {trouble}");
+            tracing::warn!(
+                bucket,
+                op,
+                failures,
+                error = %trouble,
+                "bucket operation failed; retrying"
+            );
             self.untold = 0;
             self.complained_at = Some(Instant::now());
         }

@@ -1,8 +1,9 @@
-//! How members reach each other, by Apache Kafka's settings for traffic between brokers: which
-//! listener of theirs, and how to get in by it.
+//! The listener and security configuration for connections between brokers, read from Apache
+//! Kafka's inter-broker properties.
 //!
-//! A listener's own settings hold for both of its ends, as in Apache Kafka: what it trusts and shows,
-//! and the password in the login module of its mechanism.
+//! As in Apache Kafka, the listener's configuration also applies to the client side of these
+//! connections: its trust store, its key store, and the credentials in the JAAS configuration of
+//! its SASL mechanism.
 
 use verdict_client::{Entry, Login};
 use verdict_core::cluster::Contact;
@@ -16,21 +17,21 @@ const LISTENER: &str = "inter.broker.listener.name";
 const PROTOCOL: &str = "security.inter.broker.protocol";
 const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 
-/// The way to other members.
+/// The configuration for connecting to other brokers.
 #[derive(Clone, Debug)]
 pub(crate) struct Among {
-    /// The listener by which all of them are reached.
+    /// The name of the inter-broker listener.
     listener: String,
     pub(super) entry: Entry,
 }
 
 impl Among {
-    /// What the settings say.
+    /// Reads and validates the inter-broker properties.
     pub(crate) fn read(settings: &Settings) -> Result<Self, Refusal> {
         let properties = settings.properties();
         let named = match (properties.get(LISTENER), properties.get(PROTOCOL)) {
             (Some(_), Some(_)) => {
-                let reason = format!("is set beside {LISTENER}: only one of them can hold");
+                let reason = format!("cannot be set together with {LISTENER}; remove one of them");
                 return Err(Refusal::new(PROTOCOL, reason));
             }
             (Some(name), None) => Some((LISTENER, name)),
@@ -42,15 +43,18 @@ impl Among {
             (Some((property, name)), all) => {
                 let found = all.iter().find(|(listener, _)| listener.eq_ignore_ascii_case(name));
                 found.ok_or_else(|| {
-                    Refusal::new(property, format!("no listener is called {}", name.to_uppercase()))
+                    Refusal::new(
+                        property,
+                        format!("no listener named {} is configured", name.to_uppercase()),
+                    )
                 })?
             }
             (None, [only]) => only,
             (None, all) => {
                 let plaintext = all.iter().find(|(name, _)| name == Protocol::Plaintext.name());
                 plaintext.ok_or_else(|| {
-                    let reason = "is not set: name the listener by which the other members of the \
-                                  cluster are reached";
+                    let reason = "is not set; set it to the listener that brokers use to connect to each \
+                         other";
                     Refusal::new(LISTENER, reason)
                 })?
             }
@@ -67,10 +71,11 @@ impl Among {
         Ok(Self { listener: listener.clone(), entry })
     }
 
-    /// Where a member is reached.
+    /// Returns the address of a broker's inter-broker listener.
     pub(super) fn address(&self, member: &Contact) -> Result<String, String> {
         let address = listeners::told(&member.listeners, &self.listener);
-        let address = address.ok_or_else(|| format!("it has no listener {}", self.listener))?;
+        let address = address
+            .ok_or_else(|| format!("the broker does not advertise listener {}", self.listener))?;
         Ok(listeners::address(&address))
     }
 }
@@ -102,7 +107,7 @@ mod tests {
     ];
 
     #[test]
-    fn members_are_reached_by_the_listener_that_is_named() {
+    fn brokers_connect_through_the_inter_broker_listener() {
         let member = Contact {
             id: 2,
             host: "out".into(),
@@ -115,16 +120,18 @@ mod tests {
         };
         assert_eq!(with(&[(LISTENER, "in")]), Ok(("in:2".to_owned(), true)));
         assert_eq!(with(&[(LISTENER, "OUT")]), Ok(("out:1".to_owned(), false)));
-        assert!(with(&[]).expect_err("there are two").contains("is not set"));
-        assert!(with(&[(LISTENER, "X")]).expect_err("none").contains("no listener is called X"));
+        assert!(with(&[]).expect_err("the listener is ambiguous").contains("is not set"));
+        assert!(with(&[(LISTENER, "X")]).expect_err("none").contains("no listener named X"));
         assert!(with(&[(PROTOCOL, "SSL")]).expect_err("none").starts_with(PROTOCOL));
-        assert!(with(&[(LISTENER, "in"), (PROTOCOL, "SSL")]).expect_err("both").contains("beside"));
-        let alone = read(&[]).expect("the only one");
+        assert!(
+            with(&[(LISTENER, "in"), (PROTOCOL, "SSL")]).expect_err("both").contains("together")
+        );
+        let alone = read(&[]).expect("a single listener is the default");
         assert_eq!(alone.address(&member), Ok("p:3".to_owned()));
     }
 
     #[test]
-    fn a_login_that_members_cannot_make_is_refused_at_the_start() {
+    fn unsupported_inter_broker_mechanism_is_rejected_at_startup() {
         let refused = read(&[&[TWO, MAP, (LISTENER, "in")], &SASL[..2]].concat());
         assert!(refused.expect_err("GSSAPI is Kafka's default").starts_with(MECHANISM));
     }

@@ -1,5 +1,5 @@
-//! Several brokers over one bucket, where there is none: in a simulated network. The simulator has a
-//! bucket of its own.
+//! Stub of the cluster I/O for `madsim` builds, which have no object store. `verdict-sim` simulates
+//! clusters with its own bucket.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,17 +15,19 @@ use crate::error::ServeError;
 use crate::lifecycle::Phase;
 use crate::metrics::Meters;
 
-/// There is nobody else.
+/// Stub that cannot be constructed.
 pub(crate) struct Ways(Infallible);
 
-/// Nor a bucket.
+/// Stub that cannot be constructed.
 pub(crate) struct Plan(Infallible);
 
 impl Plan {
     pub(crate) fn read(settings: &Settings) -> Result<Option<Self>, ServeError> {
         match settings.bucket() {
             None => Ok(None),
-            Some(_) => Err(ServeError::Unusable("there is no bucket in this network".to_owned())),
+            Some(_) => {
+                Err(ServeError::Unusable("buckets are not supported in madsim builds".to_owned()))
+            }
         }
     }
 }

@@ -1,7 +1,7 @@
-//! What a member of a cluster needs beside files and clients: the bucket, and ways to the others.
+//! The I/O of a clustered broker: bucket operations and requests to other brokers.
 //!
-//! One thread serves both, so that neither holds up the node. The node tells it what to do by
-//! queues without a bound of their own: the core bounds what it has under way.
+//! A dedicated thread performs both, so that neither blocks the node. The queues from the node are
+//! unbounded, because the core limits the operations that it has in flight.
 
 mod bucket_client;
 mod bucket_worker;
@@ -26,32 +26,32 @@ use crate::error::ServeError;
 use crate::lifecycle::{Phase, reached};
 use crate::metrics::Meters;
 
-/// How long the bucket may give no sign of life: the third part of a lease, so that there is time for
-/// a second attempt, within these bounds.
+/// Bounds of the bucket timeout. The timeout is a third of the lease, which leaves time for a
+/// retry.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
 
-/// The ways out of a node that is one of several.
+/// The node's handle to the cluster I/O thread.
 pub(crate) struct Ways {
     bucket: mpsc::UnboundedSender<(BucketTicket, BucketOp)>,
     peers: mpsc::UnboundedSender<Errand>,
     members: watch::Sender<Vec<Contact>>,
 }
 
-/// Where a broker that is one of several keeps its logs, and how it gets in to the others.
+/// The bucket of a clustered broker and its configuration for connecting to other brokers.
 pub struct Plan {
     /// The object store that holds the cluster's data.
     pub bucket: Bucket,
     among: Among,
-    /// How long other members have for an answer.
+    /// The timeout for requests to other brokers.
     patience: Duration,
 }
 
 impl Plan {
-    /// What the settings say; `None` for a broker that is alone.
+    /// Reads the configuration. Returns `None` for a standalone broker.
     ///
     /// # Errors
-    /// Why the bucket cannot be used.
+    /// Fails if the bucket cannot be opened or the inter-broker configuration is invalid.
     pub fn read(settings: &Settings) -> Result<Option<Self>, ServeError> {
         let Some(name) = settings.bucket() else { return Ok(None) };
         let broker = &settings.broker;
@@ -68,7 +68,7 @@ impl Plan {
 }
 
 impl Ways {
-    /// Starts to serve a node.
+    /// Starts the cluster I/O thread for a node.
     pub(crate) fn start<M: Machine<Urgent = Urgent, Event: Send> + Send + 'static>(
         Plan { bucket, among, patience }: Plan,
         node: &Arc<Driven<M>>,
@@ -81,7 +81,8 @@ impl Ways {
         let others = Others { among, patience, members: members.subscribe() };
         let tell = |node: &Arc<Driven<M>>| {
             let node = Arc::clone(node);
-            // The owner handles it: what else is under way here does not wait for the node.
+            // The owner thread handles the input, so that other I/O on this thread does not wait
+            // for the node.
             move |input: ClusterInput| node.urge_owner(Urgent::Cluster(Box::new(input))).is_ok()
         };
         let of_bucket = bucket_worker::run((bucket, meters), to_do, tell(node), notices);
@@ -97,7 +98,7 @@ impl Ways {
         Ok((Self { bucket: ops, peers, members }, worker))
     }
 
-    /// Who is there, from now on.
+    /// Updates the list of brokers in the cluster.
     pub(crate) fn know(&self, members: &[Contact]) {
         self.members.send_if_modified(|known| {
             let is_news = *known != members;
@@ -109,15 +110,17 @@ impl Ways {
         });
     }
 
-    /// Does what the node asks for.
+    /// Queues a bucket operation or a request to another broker.
     pub(crate) fn submit(&self, output: ClusterOutput) {
-        // The other end is gone only when the broker is being killed; then nobody waits for an answer.
+        // A send fails only while the broker is being killed, when the result is no longer needed.
         match output {
-            ClusterOutput::Bucket { ticket, op } => self.bucket.send((ticket, op)).unwrap_or(()),
-            ClusterOutput::Request { id, to, version, request } => {
-                self.peers.send(Errand { id, to, version, request }).unwrap_or(());
+            ClusterOutput::Bucket { ticket, op } => {
+                let _ = self.bucket.send((ticket, op));
             }
-            other => unreachable!("its part in the cluster does this: {other:?}"),
+            ClusterOutput::Request { id, to, version, request } => {
+                let _ = self.peers.send(Errand { id, to, version, request });
+            }
+            other => unreachable!("the node handles this cluster output internally: {other:?}"),
         }
     }
 }

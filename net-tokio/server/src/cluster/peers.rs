@@ -1,8 +1,8 @@
-//! Requests to other members, each answered once: by its answer, or by what became of it.
+//! Sends requests to other brokers and reports exactly one response or error for each.
 //!
-//! A member has as many connections to each other one as it needs at once, since a broker serves one
-//! request of a connection at a time, and a marker waits for the bucket. They stay open. Who is not
-//! reached is left alone for a while, so that nobody knocks at a dead member's door without a pause.
+//! A broker handles one request per connection at a time, and writing a marker waits for the
+//! bucket. Each concurrent request therefore gets its own connection, which is kept open for reuse.
+//! Failed connection attempts are retried with exponential backoff.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,28 +19,28 @@ use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 
 use super::Among;
 
-/// Connections to one member at most: as many as the core has requests under way, and some for those
-/// that it has given up.
+/// The maximum number of connections to one broker: the core's limit on requests in flight, plus a
+/// margin for requests that the core has abandoned.
 const CONNECTIONS_MAX: usize = 96;
-/// Rest after a connection that failed; it doubles with each that follows.
+/// The backoff after a failed connection attempt. It doubles with each consecutive failure.
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_DOUBLED_MAX: u32 = 4;
-/// Rest between two lines of the log about a member that is not reached.
+/// The minimum interval between log lines about an unreachable broker.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
-/// What every broker answers that speaks the newest protocol or an older one.
+/// The ApiVersions version to send. All supported brokers accept it.
 const API_VERSIONS: i16 = 3;
 
-/// The other members.
+/// The state shared by all requests to other brokers.
 pub(super) struct Others {
-    /// How this one gets in to them.
+    /// The listener and security configuration.
     pub(super) among: Among,
-    /// How long they have for an answer.
+    /// The request timeout.
     pub(super) patience: Duration,
-    /// Where they are.
+    /// The brokers in the cluster and their addresses.
     pub(super) members: watch::Receiver<Vec<Contact>>,
 }
 
-/// A request to another member.
+/// A request to another broker.
 pub(super) struct Errand {
     pub(super) id: PeerRequestId,
     pub(super) to: NodeId,
@@ -48,7 +48,7 @@ pub(super) struct Errand {
     pub(super) request: Box<Request>,
 }
 
-/// Runs errands until nobody can send any.
+/// Sends requests until the node is dropped.
 pub(super) async fn run(
     others: Others,
     mut errands: mpsc::UnboundedReceiver<Errand>,
@@ -73,7 +73,8 @@ pub(super) async fn run(
     }
 }
 
-/// The way to a member, a new one if it has moved; those of whoever has left are forgotten.
+/// Returns the connection pool for a broker. Drops the pools of brokers that have left the cluster
+/// or changed their address.
 fn link(links: &mut BTreeMap<NodeId, Arc<Link>>, others: &Others, to: NodeId) -> Option<Arc<Link>> {
     let members = others.members.borrow();
     links.retain(|_, link| members.contains(&link.member));
@@ -93,11 +94,11 @@ async fn go(
         biased;
         answered = timeout(others.patience, link.ask(others, version, &request)) => {
             answered.unwrap_or_else(|_| {
-                link.complain("it gave no answer in time");
+                link.complain("the request timed out");
                 Err(PeerError::Disconnected)
             })
         }
-        // Its machine may be gone without a word.
+        // The broker left the cluster. Its host may have failed without closing the connection.
         _ = members.wait_for(|members| !members.contains(&link.member)) => {
             Err(PeerError::Disconnected)
         }
@@ -105,29 +106,29 @@ async fn go(
     (id, result)
 }
 
-/// The way to one member.
+/// The pool of connections to one broker.
 struct Link {
     member: Contact,
     places: Semaphore,
     now: Mutex<Now>,
 }
 
-/// What changes about it.
+/// The mutable state of a pool.
 #[derive(Default)]
 struct Now {
-    /// Connections that nobody uses.
+    /// Open connections without a request in flight.
     idle: Vec<Connection>,
-    /// Attempts to connect that failed, one after the other.
+    /// The number of consecutive failed connection attempts.
     failures: u32,
-    /// Until when nobody tries again.
+    /// The earliest time for the next connection attempt.
     rests_until: Option<Instant>,
     complained_at: Option<Instant>,
 }
 
-/// A connection, and what its other end knows.
+/// A connection to another broker.
 struct Connection {
     client: Client,
-    /// The versions of each kind of request, by its number.
+    /// The broker's supported version range for each API key.
     known: BTreeMap<i16, (i16, i16)>,
 }
 
@@ -168,7 +169,7 @@ impl Link {
         }
     }
 
-    /// A connection that was not closed meanwhile.
+    /// Takes an idle connection that is still open.
     fn unused(&self) -> Option<Connection> {
         let mut now = self.now();
         while let Some(mut connection) = now.idle.pop() {
@@ -220,7 +221,7 @@ impl Link {
                     .map(|api| (api.api_key, (api.min_version, api.max_version)));
                 Ok(Connection { client, known: known.collect() })
             }
-            _ => Err(ClientError::Protocol("it does not say what it knows".to_owned())),
+            _ => Err(ClientError::Protocol("the ApiVersions request failed".to_owned())),
         }
     }
 
@@ -229,7 +230,13 @@ impl Link {
         if now.complained_at.is_none_or(|at| at.elapsed() >= COMPLAINT_PAUSE) {
             now.complained_at = Some(Instant::now());
             let Contact { id, host, port, .. } = &self.member;
-            tracing::warn!(node_id = id, reason, "member {host}:{port} is not reached");
+            tracing::warn!(
+                node_id = id,
+                %host,
+                port = *port,
+                reason,
+                "request to another broker failed"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! What connections, lanes and the server say to the node, and what the node says to the server.
+//! The messages that connections, I/O workers and the server send to the node, and the node's
+//! notifications to the server.
 
 use std::sync::Arc;
 
@@ -13,26 +14,27 @@ use verdict_core::wire::Request;
 use crate::dispatch::pending_requests::Answered;
 use crate::dispatch::scheduler::Weight;
 
-/// What connections send, in their own order.
+/// An event from a connection or the HTTP server. The events of one connection stay in order.
 pub(crate) enum Event {
-    /// A decoded request. Several of a connection are unanswered only if all are Produce.
+    /// A decoded request. A connection has several in flight only if all of them are Produce
+    /// requests.
     Ask(Box<Ask>),
-    /// A connection was accepted, and where it comes from.
+    /// A connection was accepted from this client host.
     Opened(ConnId, Arc<str>),
-    /// Who is behind a connection.
+    /// A connection authenticated as this principal.
     LoggedIn(ConnId, Principal),
-    /// What is known of a user's password is wanted.
+    /// A lookup of a user's SCRAM credential.
     Credential(Lookup),
-    /// Somebody wants to know whether the node answers at all.
+    /// A liveness check of the node.
     Ping(oneshot::Sender<()>),
-    /// Whoever watches the broker goes on with a survey of it.
+    /// A request to advance a metrics scan by one step.
     Look(Box<Survey>, oneshot::Sender<Looked>),
-    /// The connection is gone.
+    /// The connection was closed.
     Closed(ConnId),
 }
 
 impl Event {
-    /// The connection in whose order it has to stay, if any, and what it weighs.
+    /// Returns the event's connection and size class, or `None` if the event needs no ordering.
     pub(crate) fn origin(&self) -> Option<(ConnId, Weight)> {
         match self {
             Self::Ask(ask) => Some((ask.conn, ask.weight)),
@@ -44,23 +46,23 @@ impl Event {
     }
 }
 
-/// A survey after its next step.
+/// The state of a metrics scan after one step.
 pub(crate) struct Looked {
     pub(crate) survey: Box<Survey>,
-    /// Whether that was the last one.
+    /// Whether the scan is complete.
     pub(crate) is_all: bool,
-    /// The wall clock.
+    /// The node's wall clock time in milliseconds.
     pub(crate) wall_ms: i64,
 }
 
-/// Whose password, and the way back.
+/// A SCRAM credential lookup and the channel for its result.
 pub(crate) struct Lookup {
     pub(crate) mechanism: ScramMechanism,
     pub(crate) user: Arc<str>,
     pub(crate) answer: oneshot::Sender<Option<ScramCredential>>,
 }
 
-/// A request and the way back.
+/// A request and the channel for its response.
 pub(crate) struct Ask {
     pub(crate) conn: ConnId,
     pub(crate) version: i16,
@@ -70,27 +72,28 @@ pub(crate) struct Ask {
     pub(crate) answer: oneshot::Sender<Answered>,
 }
 
-/// What goes before requests.
+/// An input that takes priority over requests.
 pub(crate) enum Urgent {
-    /// A file operation ended.
+    /// A file operation completed.
     FileDone { ticket: Ticket, result: FileResult },
-    /// A job ended.
+    /// A job completed.
     JobDone { ticket: Ticket, done: Box<JobDone> },
-    /// News for a member of a cluster.
+    /// The result of a bucket operation or of a request to another broker.
     Cluster(Box<ClusterInput>),
-    /// The node is to stop cleanly.
+    /// The request to shut down cleanly.
     Stop,
 }
 
-/// What the node tells the server.
+/// A notification from the node to the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// It serves.
+    /// The node is ready to serve requests.
     Ready,
-    /// It is one of several, or others lead in its place until it has joined again.
+    /// Whether the broker is currently part of the cluster. While it is not, other brokers lead its
+    /// partitions.
     Member(bool),
-    /// It is one of several and can be none: why.
+    /// A clustered broker cannot continue, for this reason.
     Unusable(String),
-    /// It has stopped and is over.
+    /// The node has stopped.
     Stopped,
 }

@@ -1,13 +1,12 @@
-//! The file lanes: one worker each for the journal, for syncs, and for everything else; and one for
-//! jobs.
+//! The worker threads: one for each I/O queue (journal, data and sync), and one for jobs.
 //!
-//! Operations of a lane run one after the other in the order they were submitted; the lanes run
-//! beside each other. What takes less time than the way to a lane is done by who drives the node, and
-//! so is, until the node serves, what it waits for anyway: a start is one operation after the other.
-//! The queues have no bound of their own: the core bounds what it has in flight.
+//! The operations of a queue run sequentially in submission order, and the queues run concurrently.
+//! The thread that drives the node performs an operation inline if that is cheaper than a handoff.
+//! During startup it also performs data operations inline, because recovery is sequential anyway.
+//! The queues are unbounded, because the core limits the operations that it has in flight.
 //!
-//! A lane that has a result drives the node if nobody does, but not for long: its next operation
-//! waits for it.
+//! A worker that submits a result drives the node if no other thread does. Its budget is small,
+//! because its next operation waits in the meantime.
 
 use std::sync::Arc;
 
@@ -25,13 +24,14 @@ use crate::lifecycle::Phase;
 use crate::metrics::Meters;
 use crate::storage::Files;
 
-/// Bytes of a write that is performed rather than handed over.
+/// The maximum size of a write that is performed inline.
 const BRIEF_BYTES_MAX: u64 = 64 * 1024;
 
-/// Inputs that a lane handles in a row: its result and what may have come meanwhile.
+/// The number of inputs that a worker handles in a row: its own result, and a few that arrived in
+/// the meantime.
 const LANE_BUDGET: u32 = 4;
 
-/// The way to the lanes and to the jobs' worker; they end when it is dropped.
+/// The handle to the I/O workers and the job worker. Dropping it stops them.
 pub(crate) struct Lanes {
     files: Arc<dyn Files>,
     journal: mpsc::UnboundedSender<(Ticket, FileOp)>,
@@ -42,7 +42,7 @@ pub(crate) struct Lanes {
 }
 
 impl Lanes {
-    /// Starts the lanes. Results go to `node`.
+    /// Starts the workers, which submit their results to `node`.
     pub(crate) fn start<M: Machine<Urgent = Urgent, Event: Send> + Send + 'static>(
         files: &Arc<dyn Files>,
         node: &Arc<Driven<M>>,
@@ -65,22 +65,23 @@ impl Lanes {
         Ok((Self { files: Arc::clone(files), journal, data, sync, jobs, meters }, workers))
     }
 
-    /// Where the operations are performed.
+    /// Returns the file system on which the operations run.
     pub(crate) fn files(&self) -> &dyn Files {
         &*self.files
     }
 
     /// Queues a job.
     pub(crate) fn submit_job(&self, ticket: Ticket, job: Job) {
-        // As below: the worker is gone only when the broker is being killed.
-        self.jobs.send((ticket, job)).unwrap_or(());
+        // The worker is gone only while the broker is being killed.
+        let _ = self.jobs.send((ticket, job));
     }
 
-    /// Performs an operation at once, if that takes less than handing it over, or queues it.
+    /// Performs an operation inline and returns its result, or queues it and returns `None`.
     ///
-    /// A small write to the journal that need not reach the disk is a copy into the page cache. The
-    /// core has one of them under way at a time, so none is overtaken. Nor is any of the data lane
-    /// while the node is `starting`: all of them are performed at once then.
+    /// A small journal write without a sync is only a copy into the page cache, so it runs inline.
+    /// The core has one such write in flight at a time, so this cannot reorder writes. While the
+    /// node is `starting`, all operations of the data queue run inline, which also keeps their
+    /// order.
     pub(crate) fn submit(
         &self,
         ticket: Ticket,
@@ -98,8 +99,9 @@ impl Lanes {
             Lane::Data => &self.data,
             Lane::Sync => &self.sync,
         };
-        // A lane is gone only when the broker is being killed; then nobody waits for the result.
-        lane.send((ticket, op)).unwrap_or(());
+        // A worker is gone only while the broker is being killed, when the result is no longer
+        // needed.
+        let _ = lane.send((ticket, op));
         None
     }
 }
@@ -118,7 +120,7 @@ async fn run_jobs<M: Machine<Urgent = Urgent>>(
     }
 }
 
-/// The bytes of a write that turns wait for; `None` for any other operation.
+/// Returns the size of a journal write, or `None` for any other operation.
 pub(crate) fn turn_bytes(op: &FileOp) -> Option<u64> {
     let FileOp::Write { data, lane: Lane::Journal, .. } = op else { return None };
     Some(data.iter().map(Bytes::len).sum::<usize>() as u64)
@@ -141,7 +143,7 @@ fn perform(files: &dyn Files, meters: &Meters, op: FileOp) -> FileResult {
 
 fn tell_of_failure(ticket: Ticket, result: &FileResult) {
     if let Err(error @ (FileError::NoSpace | FileError::Io)) = result {
-        tracing::error!(ticket = ticket.0, %error, "a file operation failed");
+        tracing::error!(ticket = ticket.0, %error, "file operation failed");
     }
 }
 
@@ -159,7 +161,7 @@ async fn run<M: Machine<Urgent = Urgent>>(
             return;
         }
         let result = perform(&*files, &meters, op);
-        // The disk of a broker that is killed may be gone by now.
+        // The disk of a killed broker may already be gone, so do not report the result.
         if *phase.borrow() == Phase::Kill {
             return;
         }

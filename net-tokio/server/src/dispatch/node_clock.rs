@@ -5,16 +5,16 @@ use tokio::time::{Duration, Instant};
 use verdict_core::time::{Now, Timestamp};
 use verdict_transport::clock::{Clock, micros};
 
-/// How far a rig has moved the clocks of a broker.
+/// The offset by which a test hook has moved a broker's clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moved {
-    /// Both of them.
+    /// The offset of both the monotonic clock and the wall clock.
     pub ahead: Duration,
-    /// The wall clock alone, in ms.
+    /// An additional offset of the wall clock, in milliseconds.
     pub wall_ms: i64,
 }
 
-/// The clocks as the node reads them: a rig may have moved them.
+/// The node's monotonic clock and wall clock, including any offset from a test hook.
 #[derive(Clone)]
 pub(crate) struct NodeClock {
     clock: Clock,
@@ -22,12 +22,12 @@ pub(crate) struct NodeClock {
 }
 
 impl NodeClock {
-    /// Clocks that start now.
+    /// Starts the clocks.
     pub(crate) fn start(moved: Option<watch::Receiver<Moved>>) -> Self {
         Self { clock: Clock::start(), moved }
     }
 
-    /// Both clocks, now.
+    /// Reads both clocks.
     pub(crate) fn now(&self) -> Now {
         let mut now = self.clock.now();
         if let Some(moved) = &self.moved {
@@ -39,22 +39,22 @@ impl NodeClock {
         now
     }
 
-    /// The monotonic one alone.
+    /// Reads the monotonic clock.
     pub(crate) fn at(&self) -> Timestamp {
         Timestamp(self.clock.monotonic().0.saturating_add(micros(self.ahead())))
     }
 
-    /// The runtime's instant of a point of the core's monotonic time.
+    /// Converts a monotonic timestamp of the core to a runtime instant.
     pub(crate) fn instant(&self, at: Timestamp) -> Instant {
         self.clock.instant(Timestamp(at.0.saturating_sub(micros(self.ahead()))))
     }
 
-    /// How far they are ahead.
+    /// Returns the offset that applies to both clocks.
     pub(crate) fn ahead(&self) -> Duration {
         self.moved.as_ref().map_or(Duration::ZERO, |moved| moved.borrow().ahead)
     }
 
-    /// Returns when they were moved.
+    /// Waits until the offset changes.
     pub(crate) async fn was_moved(&mut self) {
         let changed = match &mut self.moved {
             Some(moved) => moved.changed().await.is_ok(),

@@ -1,4 +1,4 @@
-//! Who waits for which request.
+//! Tracks the requests that the node is handling and routes each outcome to its connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,27 +10,27 @@ use verdict_core::wire::Response;
 use crate::metrics::requests::InNode;
 use crate::storage::file_regions::Opened;
 
-/// What becomes of a request.
+/// The outcome of a request.
 pub(crate) enum Answer {
-    /// It is answered; with the files that hold some of the answer.
+    /// Send this response. The open file regions hold part of its records.
     Respond(Response, Opened),
-    /// It has no answer, by its protocol.
+    /// Send no response, as for a Produce request with `acks=0`.
     Silent,
-    /// Its connection is to be closed.
+    /// Close the connection for this reason.
     Disconnect(&'static str),
 }
 
-/// What a connection is told of a request.
+/// The message that a connection receives when its request completes.
 pub(crate) struct Answered {
     pub(crate) answer: Answer,
-    /// Until when nothing more is to be taken from it.
+    /// The time until which the connection is muted because of a quota.
     pub(crate) muted_until: Option<Instant>,
-    /// When the node had the request.
+    /// The times at which the node received, handled and completed the request.
     pub(crate) in_node: InNode,
 }
 
 impl Answered {
-    /// The node never had the request.
+    /// Creates a completion for a request that never reached the node.
     pub(crate) fn at_once(answer: Answer) -> Self {
         let now = Instant::now();
         let in_node = InNode { taken: now, handled: now, answered: now };
@@ -38,28 +38,28 @@ impl Answered {
     }
 }
 
-/// A request without an answer yet.
+/// A request that has not completed yet.
 struct Waiting {
     conn: ConnId,
     answer: oneshot::Sender<Answered>,
     is_small: bool,
     taken: Instant,
-    /// Nothing, as long as the node is still at it.
+    /// `None` until the node's call to `handle` for this request returns.
     handled: Option<Instant>,
 }
 
-/// The requests that the node has, and the ways back.
+/// The requests that the node is handling, with their completion channels.
 #[derive(Default)]
 pub(crate) struct Routes {
     last_id: u64,
     waiting: BTreeMap<RequestId, Waiting>,
     by_conn: BTreeSet<(ConnId, RequestId)>,
-    /// How many of them are small.
+    /// The number of pending requests that are small.
     small: usize,
 }
 
 impl Routes {
-    /// Gives a request its number.
+    /// Registers a request and assigns its id.
     pub(crate) fn enter(
         &mut self,
         conn: ConnId,
@@ -75,26 +75,28 @@ impl Routes {
         id
     }
 
-    /// Whether a small request waits for its answer.
+    /// Returns whether a small request is pending.
     pub(crate) const fn small_waits(&self) -> bool {
         self.small > 0
     }
 
-    /// The node has done for a request what it could at once; it may be answered by now.
+    /// Records when the node finished its immediate work on a request. The request may already be
+    /// complete.
     pub(crate) fn handled(&mut self, id: RequestId, at: Instant) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
             waiting.handled = Some(at);
         }
     }
 
-    /// Sends a request's answer to who waits for it. `muted` knows until when a connection is.
+    /// Sends the outcome of a request to its connection. `muted` returns the time until which a
+    /// connection is muted.
     pub(crate) fn answer(
         &mut self,
         id: RequestId,
         answer: Answer,
         muted: impl FnOnce(ConnId) -> Option<Instant>,
     ) {
-        // No entry: the connection closed first, and its answer with it.
+        // There is no entry if the connection closed first.
         if let Some(Waiting { conn, answer: waiting, is_small, taken, handled }) =
             self.waiting.remove(&id)
         {
@@ -103,11 +105,12 @@ impl Routes {
             let answered = Instant::now();
             let in_node = InNode { taken, handled: handled.unwrap_or(answered), answered };
             let muted_until = muted(conn);
-            waiting.send(Answered { answer, muted_until, in_node }).unwrap_or(());
+            // The connection may be closing.
+            let _ = waiting.send(Answered { answer, muted_until, in_node });
         }
     }
 
-    /// Forgets what a connection waits for.
+    /// Removes the pending requests of a closed connection.
     pub(crate) fn closed(&mut self, conn: ConnId) {
         let its = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
         for (_, id) in self.by_conn.extract_if(its, |_| true) {

@@ -1,4 +1,4 @@
-//! A simulated broker has the log of its simulator.
+//! Stub for `madsim` builds, in which the simulator configures logging.
 
 use verdict_core::config::LogLevels;
 

@@ -1,9 +1,10 @@
-//! The log: lines on stderr, as text or JSON, how much of it may change while the broker runs.
+//! Logging to stderr as text or JSON, with levels that can change at run time.
 //!
-//! Whoever can reach the broker can cause lines, such as those of refused logins. Of the lines that one
-//! place writes about one address, [`LINES_A_SECOND`] come through in a second, and ten times as many
-//! about all of them, so that nobody hides what others do; the next one is preceded by how many did
-//! not. Single steps, which somebody asked for, all do.
+//! Any client can cause log lines, for example by failing authentication, so lines are
+//! rate-limited. Each call site may log [`LINES_A_SECOND`] lines per second about one client
+//! address, and ten times as many about all addresses, so that one client cannot hide the activity
+//! of others. The number of suppressed lines is logged before the next line. The debug and trace
+//! levels are not limited.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,33 +24,35 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
 use verdict_core::config::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
 
-/// Lines that one place of the program may write about one address in a second.
+/// The number of lines per second that one call site may log about one address.
 const LINES_A_SECOND: u32 = 10;
-/// And about all of them.
+/// The number of lines per second that one call site may log about all addresses.
 const ALL_LINES_A_SECOND: u32 = 10 * LINES_A_SECOND;
-/// Addresses that are told apart at a time.
+/// The maximum number of rate limit entries, beyond which those for individual addresses are
+/// dropped.
 const ADDRESSES_MAX: usize = 1_000;
 
-/// A place in the program, and the address that its line is about.
+/// The file and line of a call site, and the client address that the log line is about.
 type Place = (&'static str, u32, Option<IpAddr>);
 
-/// How a line is written.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people
+    /// Human-readable text
     #[default]
     Text,
-    /// An object a line, for programs
+    /// One JSON object per line
     Json,
 }
 
-/// The filter that is at work, if the log was started.
+/// The handle to the active filter. Set when logging is initialized.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
-/// Starts the log of this process.
+/// Initializes logging for this process.
 pub fn start(filter: Targets, format: Format) {
     let (filter, handle) = reload::Layer::new(filter);
-    FILTER.set(handle).unwrap_or(());
+    // A second call panics in `init` below, so the result does not matter.
+    let _ = FILTER.set(handle);
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_target(false);
     let lines = match format {
         Format::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
@@ -59,7 +62,7 @@ pub fn start(filter: Targets, format: Format) {
     tracing_subscriber::registry().with(filter).with(lines).init();
 }
 
-/// The levels at the start, by logger.
+/// Returns the initial level of each logger.
 pub(crate) fn levels() -> LogLevels {
     let mut levels = LogLevels::default();
     let Some(filter) = FILTER.get().and_then(|filter| filter.with_current(Targets::clone).ok())
@@ -78,7 +81,7 @@ pub(crate) fn levels() -> LogLevels {
     levels
 }
 
-/// Other levels hold from here on.
+/// Applies new log levels.
 pub(crate) fn set(levels: &LogLevels) {
     let Some(filter) = FILTER.get() else { return };
     let of = |logger| filter_of(levels.of(logger));
@@ -87,8 +90,10 @@ pub(crate) fn set(levels: &LogLevels) {
         .with_default(of(ROOT_LOGGER))
         .with_targets(parts.map(|logger| (logger, of(logger))));
     match filter.reload(targets) {
-        Ok(()) => tracing::info!("log levels were changed"),
-        Err(error) => tracing::error!(%error, "log levels stay as they were"),
+        Ok(()) => tracing::info!("updated the log levels"),
+        Err(error) => {
+            tracing::error!(%error, "failed to update the log levels; keeping the previous levels");
+        }
     }
 }
 
@@ -113,20 +118,21 @@ fn named(level: LevelFilter) -> LogLevel {
     }
 }
 
-/// Keeps one place from filling the log.
+/// A filter that rate-limits each call site.
 #[derive(Default)]
 struct Flood(Mutex<BTreeMap<Place, Second>>);
 
-/// What was written since a moment.
+/// The line counts of a one-second window.
 struct Second {
     began: Instant,
     lines: u32,
-    /// How many were not, since that was last told. Counted for a place, and not for an address.
+    /// The number of lines suppressed since the last report. Counted per call site, not per
+    /// address.
     left_out: u32,
 }
 
 impl Second {
-    /// Whether one more line is within `most` a second.
+    /// Counts a line and returns whether it is within `limit` lines per second.
     fn admits(&mut self, most: u32, now: Instant) -> bool {
         if now.duration_since(self.began) >= Duration::from_secs(1) {
             (self.began, self.lines) = (now, 0);
@@ -137,11 +143,11 @@ impl Second {
 }
 
 impl Flood {
-    /// Whether one more line may be written, and how many were left out before it.
+    /// Returns whether a line may be logged, and how many lines were suppressed before it.
     fn admits(&self, (file, line, peer): Place, most: u32, now: Instant) -> (bool, u32) {
         let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if places.len() > ADDRESSES_MAX {
-            // What is written about all of them still has its bound.
+            // The limit for all addresses still applies.
             places.retain(|(.., peer), _| peer.is_none());
         }
         let new = || Second { began: now, lines: 0, left_out: 0 };
@@ -158,7 +164,7 @@ impl Flood {
     }
 }
 
-/// Finds whom a line is about.
+/// A visitor that extracts the client address from the `peer` field.
 struct Peer(Option<IpAddr>);
 
 impl Visit for Peer {
@@ -166,7 +172,7 @@ impl Visit for Peer {
         if field.name() == "peer" {
             let peer: Option<SocketAddr> = format!("{value:?}").parse().ok();
             self.0 = peer.map(|peer| match peer.ip() {
-                // Whoever has one of these has all that begin so.
+                // A host usually controls a whole /64 prefix, so treat the prefix as one address.
                 IpAddr::V6(address) => {
                     IpAddr::from(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)))
                 }
@@ -189,12 +195,15 @@ impl<S: Subscriber> Filter<S> for Flood {
         let mut peer = Peer(None);
         event.record(&mut peer);
         let place = (about.file().unwrap_or_default(), about.line().unwrap_or_default(), peer.0);
-        // What is wrong with the broker itself is told more fully.
+        // Errors concern the broker itself, so they also get the higher limit.
         let is_wide = peer.0.is_some() || *about.level() == Level::ERROR;
         let most = if is_wide { ALL_LINES_A_SECOND } else { LINES_A_SECOND };
         let (is_admitted, left_out) = self.admits(place, most, Instant::now());
         if left_out > 0 {
-            tracing::warn!("{left_out} lines like the next one were left out");
+            tracing::warn!(
+                count = left_out,
+                "rate limit suppressed log lines similar to the next one"
+            );
         }
         is_admitted
     }
@@ -205,28 +214,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_writes_ten_lines_a_second_and_then_how_many_were_left_out() {
+    fn call_site_is_rate_limited_and_reports_suppressed_lines() {
         let (flood, began) = (Flood::default(), Instant::now());
         let line =
             |place, ms| flood.admits((place, 1, None), 10, began + Duration::from_millis(ms));
         let admitted = (0..25).filter(|ms| line("a", *ms).0).count();
         assert_eq!(admitted, 10);
-        assert_eq!(line("b", 30), (true, 0), "another place");
+        assert_eq!(line("b", 30), (true, 0), "another call site has its own limit");
         assert_eq!(line("a", 1_000), (true, 15));
         assert_eq!(line("a", 1_001), (true, 0));
     }
 
     #[test]
-    fn nobody_hides_what_others_do() {
+    fn one_address_cannot_suppress_lines_about_others() {
         let (flood, now) = (Flood::default(), Instant::now());
         let line = |last| flood.admits(("a", 1, Some(IpAddr::from([10, 0, 0, last]))), 100, now).0;
         assert_eq!((0..500).filter(|_| line(1)).count(), 10);
         assert!(line(2));
-        assert_eq!((0..200).filter(|last| line(*last)).count(), 89, "a hundred about all");
+        assert_eq!(
+            (0..200).filter(|last| line(*last)).count(),
+            89,
+            "all addresses share a limit of 100"
+        );
     }
 
     #[test]
-    fn levels_come_back_as_they_were_named() {
+    fn log_levels_round_trip_through_level_filters() {
         for level in [LogLevel::Error, LogLevel::Warn, LogLevel::Info, LogLevel::Trace] {
             assert_eq!(named(filter_of(level)), level);
         }

@@ -1,4 +1,4 @@
-//! The sockets that clients come in by: one for each listener.
+//! Binds one socket per listener and accepts connections on it.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,34 +14,34 @@ use crate::config::Settings;
 use crate::error::ServeError;
 use crate::network::connection_quotas::{Admission, Permit};
 
-/// Rest after a failed accept, which is mostly a lack of file descriptors.
+/// The backoff after a failed accept, which is usually caused by a lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Connections that may wait to be accepted. After a restart all clients come at once, and one that finds
-/// the queue full tries again a second later.
+/// The listen backlog. After a restart all clients connect at once, and a client that finds the
+/// backlog full retries only a second later.
 const BACKLOG: i32 = 4_096;
 
-/// All listeners of a life.
+/// Accepts connections on all listeners of a server.
 pub(crate) struct Doors {
-    /// Where each listens, the first of [`Settings::listen`], the others of [`Settings::further`].
+    /// The bound addresses: [`Settings::listen`] first, followed by [`Settings::further`].
     pub(crate) locals: Vec<SocketAddr>,
     incoming: mpsc::Receiver<Incoming>,
-    /// One for each door; they end with `incoming`.
+    /// One accept task per listener. The tasks end when `incoming` is dropped.
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// A connection that was accepted.
+/// An accepted connection.
 pub(crate) struct Incoming {
     pub(crate) stream: TcpStream,
     pub(crate) peer: SocketAddr,
-    /// The place of its door in [`Doors::locals`].
+    /// The index of the listener in [`Doors::locals`].
     pub(crate) door: usize,
-    /// One of the connections that its listener may have.
+    /// The permit that counts against the listener's connection limit.
     pub(crate) permit: Permit,
 }
 
 impl Doors {
-    /// Listens everywhere, or nowhere.
+    /// Binds all listeners. If one fails, none stays bound.
     pub(crate) async fn open(
         settings: &Settings,
         admission: &Arc<Admission>,
@@ -55,7 +55,8 @@ impl Doors {
             locals.push(local);
             listeners.push(listener);
         }
-        // Each door can hold one accepted connection; others wait in the system's queue.
+        // The channel holds one accepted connection per listener. Others wait in the listen
+        // backlog.
         let (sender, incoming) = mpsc::channel(listeners.len());
         let accept = |(door, listener): (usize, TcpListener)| {
             tokio::spawn(accept(listener, door, Arc::clone(admission), sender.clone()))
@@ -64,21 +65,22 @@ impl Doors {
         Ok(Self { locals, incoming, tasks })
     }
 
-    /// The next connection. May be dropped half way.
+    /// Waits for the next connection. Cancel safe.
     pub(crate) async fn next(&mut self) -> Incoming {
-        self.incoming.recv().await.expect("doors accept until they are shut")
+        self.incoming.recv().await.expect("accept tasks run until the acceptor is closed")
     }
 
-    /// Listens no longer.
+    /// Closes all listeners.
     pub(crate) async fn shut(self) {
         drop(self.incoming);
         for task in self.tasks {
-            task.await.unwrap_or(());
+            // Only the end of the task matters. A panic has already been reported.
+            let _ = task.await;
         }
     }
 }
 
-/// Listens on an address; without a host on all of the machine, of both kinds if it has both.
+/// Binds an address. If the host is empty, binds all interfaces, dual-stack if IPv6 is available.
 async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
     let Some(port) = address.strip_prefix(':') else {
         let listener = TcpListener::bind(address).await?;
@@ -108,7 +110,7 @@ async fn accept(
             let permit = admission.at_door(door).await;
             let accepted = listener.accept().await;
             if accepted.is_ok() {
-                // As in Apache Kafka those who come too fast wait here, and others behind them.
+                // As in Apache Kafka, exceeding the connection creation rate pauses the listener.
                 tokio::time::sleep(admission.came(door)).await;
             }
             (accepted, permit)
@@ -120,14 +122,14 @@ async fn accept(
         };
         match accepted {
             Ok((stream, mut peer)) => {
-                // Where both kinds are served, IPv4 clients come with addresses of the other one.
+                // A dual-stack socket reports IPv4 clients with IPv4-mapped IPv6 addresses.
                 peer.set_ip(peer.ip().to_canonical());
                 if incoming.send(Incoming { stream, peer, door, permit }).await.is_err() {
                     return;
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
@@ -147,7 +149,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn hundreds_of_clients_that_come_at_once_find_room_in_the_queue() {
+    async fn backlog_holds_hundreds_of_simultaneous_connections() {
         let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
         let (_listener, local) = bind("127.0.0.1:0").await.unwrap();
         for client in 0..allowed.trim().parse::<u32>().unwrap().min(300) {

@@ -1,7 +1,8 @@
-//! What clients are told of where the nodes are, when they came by another listener than the first.
+//! Rewrites the broker addresses in responses to clients of any listener other than the first.
 //!
-//! The node speaks of one address of each. As in Apache Kafka a client hears the one of the listener
-//! that it came by, since the others may lead nowhere from its network.
+//! The node knows only one address per broker. As in Apache Kafka, a client must receive the
+//! addresses for the listener that it connected to, because the others may be unreachable from its
+//! network.
 
 use kacrab_protocol::KafkaString;
 use tokio::sync::watch;
@@ -10,11 +11,11 @@ use verdict_core::wire::Response;
 use verdict_transport::listeners;
 use verdict_transport::listeners::HostPort;
 
-/// A listener's address for its clients.
+/// The advertised address of a listener.
 #[derive(Clone, Debug)]
 pub(crate) struct Advertised {
     listener: String,
-    /// The members of the cluster, each with addresses of its own.
+    /// The brokers of the cluster, each with its advertised listeners.
     members: watch::Receiver<Vec<Contact>>,
     node_id: i32,
     host: KafkaString,
@@ -31,7 +32,7 @@ impl Advertised {
         Self { listener, members, node_id, host: KafkaString::from(host), port }
     }
 
-    /// Puts the address into an answer wherever this node is named.
+    /// Replaces each broker address in a response with that broker's address for this listener.
     pub(crate) fn put_into(&self, response: &mut Response) {
         match response {
             Response::Metadata(data) => {
@@ -74,7 +75,7 @@ impl Advertised {
     }
 
     fn replace(&self, id: i32, host: &mut KafkaString, port: &mut i32) {
-        // An answer without an address stays so: in some versions it has no room for one.
+        // Leave an empty address unchanged, because some response versions cannot encode the field.
         if host.is_empty() {
             return;
         }
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_is_found_at_the_address_of_the_listener_that_the_client_came_by() {
+    fn metadata_advertises_the_addresses_of_the_clients_listener() {
         let broker = |node_id, host| MetadataResponseBroker {
             node_id,
             host: KafkaString::from_static(host),
@@ -125,13 +126,15 @@ mod tests {
         let mut response =
             Response::Metadata(MetadataResponseData { brokers, ..Default::default() });
         outside().put_into(&mut response);
-        let Response::Metadata(data) = response else { unreachable!("it stays what it is") };
+        let Response::Metadata(data) = response else {
+            unreachable!("the response type does not change")
+        };
         let told = data.brokers.iter().map(|one| (one.host.as_str(), one.port));
         assert_eq!(told.collect::<Vec<_>>(), [("outside", 7), ("other", 9092), ("two", 8)]);
     }
 
     #[test]
-    fn a_coordinator_is_told_in_the_form_of_each_version() {
+    fn find_coordinator_rewrites_only_the_fields_of_its_version() {
         let coordinator = Coordinator {
             node_id: 0,
             host: KafkaString::from_static("inside"),
@@ -142,8 +145,10 @@ mod tests {
             FindCoordinatorResponseData { coordinators: vec![coordinator], ..Default::default() };
         let mut response = Response::FindCoordinator(data);
         outside().put_into(&mut response);
-        let Response::FindCoordinator(data) = response else { unreachable!("it stays what it is") };
-        assert_eq!((data.host.as_str(), data.port), ("", 0), "v4 has no room for them");
+        let Response::FindCoordinator(data) = response else {
+            unreachable!("the response type does not change")
+        };
+        assert_eq!((data.host.as_str(), data.port), ("", 0), "v4 has no top-level host and port");
         assert_eq!(data.coordinators[0].host.as_str(), "outside");
     }
 }

@@ -1,10 +1,10 @@
-//! An answer in several buffers, for one vectored write.
+//! A response that consists of several buffers, for vectored writes.
 
 use std::io::IoSlice;
 
 use bytes::{Buf, Bytes};
 
-/// Buffers that go out one after the other; none that is left is empty.
+/// A sequence of buffers that implements `Buf`. The first is empty only if no bytes remain.
 pub(crate) struct Pieces {
     left: std::vec::IntoIter<Bytes>,
     first: Bytes,
@@ -39,7 +39,7 @@ impl Buf for Pieces {
     fn advance(&mut self, mut count: usize) {
         while count > 0 {
             let step = count.min(self.first.len());
-            assert!(step > 0, "advanced beyond the end of an answer");
+            assert!(step > 0, "advanced past the end of the response");
             self.first.advance(step);
             count -= step;
             self.skip_empty();
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_are_one_stream_however_it_is_taken() {
+    fn chain_yields_the_same_bytes_for_any_step_size() {
         let pieces = || Pieces::new(["", "ab", "", "c", "defg", ""].map(Bytes::from).to_vec());
         for step in 1..=7 {
             let (mut pieces, mut seen) = (pieces(), Vec::new());
@@ -76,7 +76,7 @@ mod tests {
                 seen.extend_from_slice(&offered[..taken]);
                 pieces.advance(taken);
             }
-            assert_eq!(seen, b"abcdefg", "{step} at a time");
+            assert_eq!(seen, b"abcdefg", "step size {step}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps certificates as new as their files, and keys for tokens as new as their address, while a
-//! broker lives.
+//! Background tasks that reload TLS certificates when their files change and refresh JWKS keys from
+//! their endpoint.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use verdict_transport::tls::Tls;
 use crate::lifecycle::{Phase, reached};
 use crate::network::reconfiguration::Gates;
 
-/// How often files are looked at.
+/// The interval at which certificate files are checked for changes.
 const LOOK: Duration = Duration::from_secs(1);
-/// How often certificates are looked at that end soon.
+/// The interval between warnings about certificates that expire soon.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Starts what is needed for these listeners. Nobody waits for its end, which an answer from far away
-/// may put off.
+/// Starts the tasks that these listeners need. Shutdown does not wait for them, because a request
+/// to a remote endpoint could delay it.
 pub(crate) fn start(
     gates: &watch::Receiver<Gates>,
     phase: &watch::Receiver<Phase>,
@@ -47,7 +47,7 @@ pub(crate) fn start(
     Ok(())
 }
 
-/// Fetches the keys that a listener's tokens are signed with, of whichever settings hold for it.
+/// Refreshes the JWKS keys of a listener, and starts over whenever the listener is reconfigured.
 async fn fetch_keys(gates: &mut watch::Receiver<Gates>, door: usize) {
     loop {
         let gate = Arc::clone(&gates.borrow_and_update().doors[door]);

@@ -1,43 +1,44 @@
-//! How many bytes may be in flight over all connections.
+//! Limits the bytes in flight across all connections.
 //!
-//! What is drawn grows with what has arrived, so that a claimed length costs nobody anything. Where
-//! several hold a part and want more than is left, one of them may go beyond: it ends and gives
-//! back what the others wait for. Never more is held than the total and the largest single draw.
+//! A reservation grows with the bytes that have arrived, so a length prefix alone reserves no
+//! memory. If several connections hold partial reservations and need more than is free, one of them
+//! may exceed the limit. It then completes and releases the memory that the others wait for. Usage
+//! never exceeds the pool size plus the largest single reservation.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Bytes that may be in flight.
+/// A limit on the bytes in flight.
 pub(crate) struct Budget {
     bytes: Semaphore,
-    /// One draw at a time may go beyond the total.
+    /// Allows one reservation at a time to exceed the limit.
     beyond: Semaphore,
     total: usize,
-    /// Draws that wait.
+    /// The number of reservations that are waiting for memory.
     waiting: AtomicUsize,
 }
 
 impl Budget {
-    /// A budget of so many bytes, at least one.
+    /// Creates a pool of `total` bytes, with a minimum of one.
     pub(crate) fn new(total: usize) -> Self {
         let total = total.clamp(1, Semaphore::MAX_PERMITS);
         let (bytes, beyond) = (Semaphore::new(total), Semaphore::new(1));
         Self { bytes, beyond, total, waiting: AtomicUsize::new(0) }
     }
 
-    /// Whether somebody waits for what others have drawn.
+    /// Returns whether a reservation is waiting for memory.
     pub(crate) fn is_wanted(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
-    /// The beginning of a draw.
+    /// Returns an empty reservation.
     pub(crate) fn nothing(&self) -> Drawn<'_> {
         Drawn { of: self, bytes: None, beyond: None }
     }
 }
 
-/// What one frame or answer has drawn; given back when dropped.
+/// The memory reserved for one request or response. Dropping it releases the memory.
 pub(crate) struct Drawn<'b> {
     of: &'b Budget,
     bytes: Option<SemaphorePermit<'b>>,
@@ -45,7 +46,7 @@ pub(crate) struct Drawn<'b> {
 }
 
 impl<'b> Drawn<'b> {
-    /// Waits until so many bytes are drawn in all. More than the budget has counts as all of it.
+    /// Waits until the reservation covers `bytes`, capped at the size of the pool.
     pub(crate) async fn cover(&mut self, bytes: usize) {
         let have = self.bytes.as_ref().map_or(0, SemaphorePermit::num_permits);
         let more = bytes.min(self.of.total).saturating_sub(have);
@@ -60,10 +61,10 @@ impl<'b> Drawn<'b> {
         tokio::select! {
             biased;
             drawn = self.of.bytes.acquire_many(more) => {
-                self.add(drawn.expect("the budget is never closed"));
+                self.add(drawn.expect("the semaphore is never closed"));
             }
             beyond = self.of.beyond.acquire() => {
-                self.beyond = Some(beyond.expect("the budget is never closed"));
+                self.beyond = Some(beyond.expect("the semaphore is never closed"));
             }
         }
     }
@@ -76,7 +77,7 @@ impl<'b> Drawn<'b> {
     }
 }
 
-/// A draw that has to wait, as long as this is there.
+/// A guard that counts a reservation as waiting.
 struct Waits<'b>(&'b AtomicUsize);
 
 impl<'b> Waits<'b> {
@@ -109,33 +110,33 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dropped_can_be_drawn_again() {
+    fn dropped_reservation_returns_its_memory() {
         let budget = Budget::new(10);
         let (mut one, mut two, mut three) = (budget.nothing(), budget.nothing(), budget.nothing());
         assert!(is_ready(one.cover(10)));
-        assert!(!budget.is_wanted(), "nobody had to wait");
-        assert!(is_ready(two.cover(1)), "one goes beyond");
+        assert!(!budget.is_wanted(), "no reservation is waiting");
+        assert!(is_ready(two.cover(1)), "one reservation may exceed the limit");
         assert!(!budget.is_wanted());
         {
             let mut waits = pin!(three.cover(1));
             assert!(!poll(waits.as_mut()));
             assert!(budget.is_wanted());
         }
-        assert!(!budget.is_wanted(), "whoever waited has gone");
+        assert!(!budget.is_wanted(), "the waiting reservation was cancelled");
         drop(one);
         assert!(is_ready(three.cover(10)));
     }
 
     #[test]
-    fn of_those_that_want_more_than_is_left_one_ends_and_lets_the_others_go_on() {
+    fn one_reservation_exceeds_the_limit_to_avoid_deadlock() {
         let budget = Budget::new(10);
         let mut all = [budget.nothing(), budget.nothing(), budget.nothing()];
         for drawn in &mut all[..2] {
             assert!(is_ready(drawn.cover(5)));
         }
         let [one, two, three] = &mut all;
-        assert!(is_ready(one.cover(8)), "the first goes beyond");
-        assert!(is_ready(one.cover(1_000)), "to its end");
+        assert!(is_ready(one.cover(8)), "the first reservation exceeds the limit");
+        assert!(is_ready(one.cover(1_000)), "the first reservation can keep growing");
         assert!(!is_ready(two.cover(8)));
         assert!(!is_ready(three.cover(1)));
         *one = budget.nothing();

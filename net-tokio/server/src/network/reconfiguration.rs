@@ -1,9 +1,10 @@
-//! Settings of listeners and connections that change while the broker runs: the node keeps them in
-//! the metadata, and they are obeyed here.
+//! Applies dynamic listener and connection configuration, which the node stores in the metadata.
 //!
-//! A listener is read anew, files and all, when a setting of its own changes. What cannot be used
-//! leaves the listener as it was, with an error in the log, and is tried again; at a start the listener
-//! stays shut until then. Connections keep what they began with, until they log in again.
+//! When a listener's configuration changes, the listener is rebuilt and its files are read again.
+//! If the new configuration is invalid, the error is logged, the listener keeps its previous
+//! configuration, and the change is retried. At startup, a listener with TLS or SASL serves no
+//! clients until the change succeeds. Existing connections keep their configuration until they
+//! re-authenticate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,27 +20,27 @@ use crate::lifecycle::{Phase, reached};
 use crate::network::connection::Gate;
 use crate::network::connection_quotas::Admission;
 
-/// Rest before a listener is read again whose settings could not be used.
+/// The interval between attempts to apply an invalid listener configuration.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// What holds for who connects now.
+/// The listener states that apply to new connections.
 #[derive(Clone)]
 pub(crate) struct Gates {
-    /// One for each listener.
+    /// One entry per listener.
     pub(crate) doors: Vec<Arc<Gate>>,
-    /// Whether the metadata's word on each is in it. Until then nobody is asked for a login, or users
-    /// who were taken out could come back at a restart.
+    /// Whether each listener's dynamic configuration has been applied. No client may authenticate
+    /// before then, or a user that was removed could connect again after a restart.
     pub(crate) are_settled: Vec<bool>,
 }
 
 impl Gates {
-    /// As the settings of the start have them.
+    /// Creates the states from the static configuration.
     pub(crate) fn new(doors: Vec<Arc<Gate>>) -> Self {
         Self { are_settled: vec![false; doors.len()], doors }
     }
 }
 
-/// Obeys what the node says, as long as the broker lives.
+/// Starts a thread that applies configuration changes from the node until shutdown.
 pub(crate) fn start(
     settings: Settings,
     mut said: watch::Receiver<Option<LiveSettings>>,
@@ -69,7 +70,7 @@ pub(crate) fn start(
                 }
                 next.are_settled[at] |= door.refused.is_none();
             }
-            // Limits may have to look up names; nobody waits for that.
+            // Publish the listeners first, because reading the limits may require DNS lookups.
             gates.send_replace(next.clone());
             if has_news {
                 let of_doors =
@@ -79,7 +80,7 @@ pub(crate) fn start(
             }
         }
     };
-    // It reads files and looks up names, which may take its time.
+    // Use a dedicated thread, because reading files and resolving host names can block.
     runtime::dedicated("settings", async move {
         tokio::select! {
             biased;
@@ -90,16 +91,16 @@ pub(crate) fn start(
     .map(drop)
 }
 
-/// Which settings of a listener's own are in its gate.
+/// The dynamic configuration that has been applied to one listener.
 #[derive(Default)]
 struct Door {
     taken: Vec<(String, String)>,
-    /// Those that could not be used.
+    /// The most recent configuration, if it was invalid.
     refused: Option<Vec<(String, String)>>,
 }
 
 impl Door {
-    /// Makes a new gate if the settings are others than before, and can be used.
+    /// Returns a new listener state if the configuration has changed and is valid.
     fn take(
         &mut self,
         settings: &Settings,
@@ -114,9 +115,12 @@ impl Door {
         }
         match settings.guard_with(name, now.iter()) {
             Ok(guard) => {
-                tracing::info!("{name} has new settings from now on");
+                tracing::info!(listener = %name, "applied the new listener configuration");
                 if guard.asks() != Asks::Proof && gate.guard.asks() == Asks::Proof {
-                    tracing::warn!("{name} asks nobody for a proof any more of who they are");
+                    tracing::warn!(
+                        listener = %name,
+                        "the listener no longer requires authentication"
+                    );
                 }
                 if let (Some(sasl), Some(before)) = (&guard.sasl, &gate.guard.sasl) {
                     sasl.keep_keys(before);
@@ -129,11 +133,19 @@ impl Door {
                 }))
             }
             Err(refused) => {
-                // Once is enough, however often it is tried.
+                // Log the errors once, not on every retry.
                 if self.refused.as_ref() != Some(&now) {
-                    let so = if is_shut { "stays shut until" } else { "is as before until" };
+                    let effect = if is_shut {
+                        "the listener is blocked until it is fixed"
+                    } else {
+                        "keeping the previous configuration"
+                    };
                     for refusal in refused {
-                        tracing::error!("{name} {so} its new settings can be used: {refusal}");
+                        tracing::error!(
+                            listener = %name,
+                            error = %refusal,
+                            "invalid dynamic listener configuration; {effect}"
+                        );
                     }
                 }
                 self.refused = Some(now);

@@ -1,17 +1,17 @@
-//! How fast a peer gives or takes bytes, window by window.
+//! Detects peers that send or receive too slowly.
 //!
-//! A peer that stalls keeps what it drew from a budget. As long as nobody wants it that harms
-//! nobody, and it has the time that its bytes may take. Where others wait, whoever is slower than
-//! this in a window is cut.
+//! A stalled peer keeps its reservation in the memory pool. While no other connection waits for
+//! memory, this is harmless, and only the transfer timeout applies. Otherwise a peer that transfers
+//! too few bytes in one window is disconnected.
 
 use std::time::Duration;
 
-/// Time that is looked at.
+/// The length of a measurement window.
 pub(crate) const WINDOW: Duration = Duration::from_secs(2);
-/// Bytes that cross in it at least: 64 KiB a second.
+/// The minimum number of bytes per window, which corresponds to 64 KiB/s.
 const WINDOW_BYTES_MIN: usize = 128 * 1024;
 
-/// What had crossed when the window began.
+/// The progress of a transfer at the start of the current window.
 #[derive(Default)]
 pub(crate) struct Pace {
     began: Duration,
@@ -19,8 +19,8 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Whether a window has just ended in which too little crossed. So much did in all, in so much
-    /// time.
+    /// Returns whether a window has just ended with too few bytes transferred. The arguments are
+    /// totals since the start of the transfer.
     pub(crate) fn was_slow(&mut self, spent: Duration, crossed: usize) -> bool {
         if spent.saturating_sub(self.began) < WINDOW {
             return false;
@@ -36,12 +36,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_window_with_too_few_bytes_is_slow() {
+    fn peer_is_slow_only_after_a_full_window_below_minimum() {
         let mut pace = Pace::default();
         let second = Duration::from_secs(1);
-        assert!(!pace.was_slow(second, 0), "the window is not over");
+        assert!(!pace.was_slow(second, 0), "the window has not ended");
         assert!(!pace.was_slow(2 * second, WINDOW_BYTES_MIN), "enough");
-        assert!(!pace.was_slow(3 * second, WINDOW_BYTES_MIN), "a new window");
+        assert!(!pace.was_slow(3 * second, WINDOW_BYTES_MIN), "a new window has started");
         assert!(pace.was_slow(4 * second, 2 * WINDOW_BYTES_MIN - 1), "one byte short");
     }
 }

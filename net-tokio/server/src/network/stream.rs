@@ -1,7 +1,7 @@
-//! A connection's bytes, plain or encrypted.
+//! A connection's byte stream, in plaintext or over TLS.
 //!
-//! Plain ones go to the socket as if there were nothing between. Both kinds are one type, so that
-//! what reads and writes frames is compiled once.
+//! Plaintext I/O goes directly to the socket. Both variants share one type, so that the framing
+//! code is compiled only once.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -12,14 +12,15 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use verdict_transport::tls::Encrypted;
 
-/// One of the two.
+/// A plaintext or TLS stream.
 pub(crate) enum Stream {
     Plain(TcpStream),
     Encrypted(Box<Encrypted>),
 }
 
 impl Stream {
-    /// Sends so many bytes of a file at most, where the system can.
+    /// Sends up to `count` bytes of a file with `sendfile`. Returns `Unsupported` for TLS and on
+    /// systems other than Linux.
     pub(crate) async fn send_file(
         &mut self,
         file: &File,
@@ -32,7 +33,8 @@ impl Stream {
         }
     }
 
-    /// Writes bytes that more will follow at once: they need no packet of their own.
+    /// Writes bytes that will be followed immediately by more (`MSG_MORE`), so that they need no
+    /// packet of their own.
     pub(crate) async fn send_before_more(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => system::send_before_more(stream, bytes).await,
@@ -40,12 +42,12 @@ impl Stream {
         }
     }
 
-    /// Says to an encrypted stream's peer that nothing more comes; a plain one's learns it from the
-    /// socket.
+    /// Sends a TLS `close_notify`. Does nothing on a plaintext stream, where closing the socket is
+    /// sufficient.
     pub(crate) async fn say_goodbye(&mut self) {
         if let Self::Encrypted(stream) = self {
-            // Who is gone need not hear it.
-            stream.shutdown().await.unwrap_or(());
+            // The peer may already have disconnected.
+            let _ = stream.shutdown().await;
         }
     }
 }

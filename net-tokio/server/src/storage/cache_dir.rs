@@ -1,5 +1,5 @@
-//! A data directory for what may be lost: each start empties it. The lock file says that it is one, so
-//! that nothing else is ever emptied.
+//! The data directory of a clustered broker, which is only a cache and is emptied at each start. A
+//! marker in the lock file identifies it, so that no other directory is ever emptied.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,28 +8,28 @@ use std::path::Path;
 
 use super::disk::LOCK_FILE;
 
-/// What the lock file says.
+/// The contents of the lock file in a cache directory.
 const MARK: &[u8] = b"emptied at each start by a member of a cluster\n";
 
-/// In the directory of a broker whose records have moved into a bucket.
+/// The marker file in a data directory whose records were exported to a bucket.
 pub const MOVED: &str = "verdict-moved";
 
-/// Whether a directory was taken as one.
+/// Returns whether a directory is marked as a cache directory.
 pub fn is_one(root: &Path) -> bool {
     fs::read(root.join(LOCK_FILE)).is_ok_and(|text| text == MARK)
 }
 
-/// Whether it was, or there is nothing in it to be lost.
+/// Returns whether a directory is a cache directory or is empty.
 pub(super) fn may_be_emptied(root: &Path) -> io::Result<bool> {
     Ok(is_one(root) || others(root)?.is_empty())
 }
 
-/// Marks it, and empties it.
+/// Marks a directory as a cache directory and empties it.
 pub(super) fn begin(root: &Path, lock: &File) -> io::Result<()> {
     lock.set_len(0)?;
     lock.write_all_at(MARK, 0)?;
     for entry in others(root)? {
-        // A link is removed, and not what it leads to.
+        // Symbolic links are removed, not followed.
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;
         } else {
@@ -39,7 +39,7 @@ pub(super) fn begin(root: &Path, lock: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// What is in it beside the lock file.
+/// Returns the entries of the directory other than the lock file.
 fn others(root: &Path) -> io::Result<Vec<fs::DirEntry>> {
     let entries = match fs::read_dir(root) {
         Ok(entries) => entries,
@@ -56,24 +56,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_taken_for_a_cache_is_ever_emptied() {
+    fn only_a_cache_directory_is_emptied() {
         let root = tempfile::tempdir().expect("a temporary directory");
         let [cache, data] = ["cache", "data"].map(|name| root.path().join(name));
         for _ in 0..2 {
-            let dir = DataDir::open_cache(&cache).expect("new, or taken before");
+            let dir = DataDir::open_cache(&cache).expect("the directory is new or already a cache");
             assert!(others(&cache).expect("readable").is_empty());
             fs::create_dir(cache.join("orders-0")).expect("created");
             fs::write(cache.join("orders-0/0.log"), "x").expect("written");
-            assert!(DataDir::open_cache(&cache).is_err(), "somebody uses it");
+            assert!(DataDir::open_cache(&cache).is_err(), "the directory is locked");
             assert!(cache.join("orders-0/0.log").exists());
             drop(dir);
         }
-        let refused = DataDir::examine(&cache).expect_err("a broker that is alone would lose it");
+        let refused = DataDir::examine(&cache)
+            .expect_err("a standalone broker must not use a cache directory");
         assert!(refused.to_string().contains("its bucket"), "{refused}");
         drop(DataDir::open(&data).expect("new"));
         fs::write(data.join("precious"), "x").expect("written");
-        let refused = DataDir::open_cache(&data).expect_err("it holds something");
-        assert!(refused.to_string().contains("holds something"), "{refused}");
+        let refused = DataDir::open_cache(&data).expect_err("the directory is not empty");
+        assert!(refused.to_string().contains("is not empty"), "{refused}");
         assert!(data.join("precious").exists());
     }
 }

@@ -1,14 +1,15 @@
-//! Which bytes of which files are in the page cache only, and the piece of them that goes next.
+//! Tracks the file ranges that are only in the page cache, and selects the next chunk to write
+//! back.
 //!
-//! Files are written front to back, so one stretch for each is enough. What is missed here is left to
-//! the sync, which looks after all of a file anyway.
+//! Files are written sequentially, so one range per file is enough. Bytes that are missed here are
+//! written by the next sync, which covers the whole file.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Pieces end at multiples of this. The page at a file's end stays: the next write may have to wait
-/// for a page that is on its way to the disk.
+/// Chunks end at multiples of this size. The last page of a file is not written back, because the
+/// next write could block on a page that is under write-back.
 pub(super) const BLOCK_BYTES: u64 = 64 << 10;
 
 struct Stretch {
@@ -30,27 +31,28 @@ const fn round_down(position: u64) -> u64 {
     position - position % BLOCK_BYTES
 }
 
-/// What was written since its file's last sync, and not written back.
+/// The ranges that have been written since their file's last sync and not yet written back.
 #[derive(Default)]
 pub(super) struct Backlog {
     files: BTreeMap<Arc<str>, Stretch>,
-    /// Files that have a piece's worth, in turn; some may have been forgotten since.
+    /// The files with at least one full chunk, in round-robin order. Some may have been removed
+    /// since.
     due: VecDeque<Arc<str>>,
     due_bytes: u64,
 }
 
 impl Backlog {
-    /// Bytes of the files that have a piece's worth.
+    /// Returns the dirty bytes of the files that have at least one full chunk.
     pub(super) const fn due_bytes(&self) -> u64 {
         self.due_bytes
     }
 
-    /// Takes note of a write.
+    /// Records a write.
     pub(super) fn add(&mut self, path: &str, bytes: Range<u64>, piece_bytes: u64) {
         let begun = || round_down(bytes.start)..bytes.end;
         let stretch = match self.files.get_mut(path) {
             Some(stretch) => stretch,
-            // Most files of a checkpoint never come so far.
+            // Most files of a checkpoint never reach this size.
             None if bytes.end < BLOCK_BYTES => return,
             None => {
                 self.files.entry(path.into()).or_insert(Stretch { bytes: begun(), is_due: false })
@@ -66,7 +68,7 @@ impl Backlog {
         self.due_bytes += stretch.due_bytes();
     }
 
-    /// Takes the next piece out.
+    /// Removes and returns the next chunk.
     pub(super) fn next(&mut self, piece_bytes: u64) -> Option<(Arc<str>, Range<u64>)> {
         loop {
             let path = self.due.pop_front()?;
@@ -85,12 +87,12 @@ impl Backlog {
         }
     }
 
-    /// A file is synced, or gone.
+    /// Stops tracking a file that was synced or removed.
     pub(super) fn forget(&mut self, path: &str) {
         self.due_bytes -= self.files.remove(path).map_or(0, |stretch| stretch.due_bytes());
     }
 
-    /// A folder is gone.
+    /// Stops tracking the files of a removed directory.
     pub(super) fn forget_folder(&mut self, folder: &str) {
         // '0' is the character after '/'.
         let inside: Range<Arc<str>> = format!("{folder}/").into()..format!("{folder}0").into();
@@ -112,7 +114,7 @@ mod tests {
 
     const BLOCK: u64 = BLOCK_BYTES;
 
-    /// All pieces of two blocks, as the file and its blocks.
+    /// Takes all chunks of two blocks, and formats each as its file and block range.
     fn pieces(backlog: &mut Backlog) -> Vec<String> {
         let all = std::iter::from_fn(|| backlog.next(2 * BLOCK));
         all.map(|(path, bytes)| format!("{path} {}-{}", bytes.start / BLOCK, bytes.end / BLOCK))
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn files_take_turns_and_keep_what_is_less_than_a_piece() {
+    fn files_are_written_back_round_robin_in_full_chunks() {
         let mut backlog = Backlog::default();
         backlog.add("a", 0..5 * BLOCK + 1, 2 * BLOCK);
         backlog.add("b", 0..2 * BLOCK, 2 * BLOCK);
@@ -130,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_takes_its_own_files_along_and_no_others() {
+    fn forgetting_a_directory_affects_only_its_own_files() {
         let mut backlog = Backlog::default();
         for path in ["t-1/a", "t-1-0/a", "t-10/a"] {
             backlog.add(path, 0..2 * BLOCK, 2 * BLOCK);
@@ -140,9 +142,9 @@ mod tests {
     }
 
     proptest! {
-        /// Else the thread that takes them would never rest.
+        /// Otherwise the write-back thread would never sleep.
         #[test]
-        fn nothing_is_due_when_no_piece_is_left(
+        fn no_bytes_are_due_after_the_last_chunk(
             steps in prop::collection::vec((0..4, "[ab]", 0..4 * BLOCK, 0..4 * BLOCK, 0..3 * BLOCK), 0..50),
         ) {
             let mut backlog = Backlog::default();

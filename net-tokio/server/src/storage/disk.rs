@@ -1,4 +1,4 @@
-//! The real disk: a locked data directory and the operations on it.
+//! The data directory on a real disk: locking and file operations.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice, Read};
@@ -18,78 +18,82 @@ use super::{
     Files, Lights, LockKind, OpenRun, Volume, cache_dir, kafka_dir, kafkas_lock, sync_file_range,
 };
 
-/// The file in a data directory that says, by the system's lock on it, that a broker is using it.
+/// The file that a broker locks while it uses the data directory.
 pub(super) const LOCK_FILE: &str = ".lock";
 
-/// Buffers per system call; the kernel takes no more.
+/// The kernel's limit on the number of buffers per system call (`IOV_MAX`).
 const IO_VECTORS_MAX: usize = 1_024;
 
-/// Runs that are open for sending at most: each may be a file that only it keeps open, and a slow
-/// peer may keep it long.
+/// The maximum number of regions that are open for sending. Each may hold its own file descriptor,
+/// and a slow peer can hold it for a long time.
 const OPEN_RUNS_MAX: usize = 256;
 
-/// Why a data directory cannot be used.
+/// An error that prevents the use of a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process has it.
+    /// Another process holds the lock.
     #[error("the data directory {} is in use by another broker", .0.display())]
     Locked(PathBuf),
-    /// It cannot be created, opened or locked.
-    #[error("the data directory {} cannot be used: {error}", path.display())]
+    /// The directory cannot be created, opened or locked, or has unsuitable contents.
+    #[error("cannot use the data directory {}: {error}", path.display())]
     Unusable {
         /// The directory.
         path: PathBuf,
-        /// What the system said.
+        /// The cause.
         error: io::Error,
     },
 }
 
-/// A data directory that is ours until this value is dropped.
+/// A data directory that stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     root: PathBuf,
-    /// Held: the system releases the lock when the file is closed, also after a kill.
+    /// The operating system releases the lock when the file is closed, even if the process is
+    /// killed.
     lock: Arc<File>,
-    /// Nothing in it is read after a restart, so nothing is synced.
+    /// Whether the directory is a cache. A cache is not read after a restart, so it is never
+    /// synced.
     is_cache: bool,
 }
 
 impl DataDir {
-    /// Whether a broker may take the directory. To be asked before [`DataDir::open`]; changes
-    /// nothing.
+    /// Checks whether a standalone broker may use the directory, without modifying it. Call this
+    /// before [`DataDir::open`].
     ///
     /// # Errors
-    /// [`DataDirError::Unusable`] when it is Apache Kafka's, or an import into it did not end, or it
-    /// is what a member of a cluster may lose.
+    /// [`DataDirError::Unusable`] if the directory belongs to Apache Kafka, holds an unfinished
+    /// import, is the cache of a clustered broker, or was exported to a bucket.
     pub fn examine(root: &Path) -> Result<(), DataDirError> {
         let unusable = |error| DataDirError::Unusable { path: root.to_owned(), error };
         if cache_dir::is_one(root) {
             return Err(unusable(io::Error::other(
-                "it belongs to a member of a cluster, whose records are in its bucket",
+                "it is the cache directory of a clustered broker, whose records are in its \
+                     bucket",
             )));
         }
         if root.join(cache_dir::MOVED).exists() {
             return Err(unusable(io::Error::other(format!(
-                "its records have moved into a bucket, and what was written since is only there. \
-                 `verdict import --bucket` brings all of it back; without the file {} it is served as \
-                 it was then",
+                "its records were moved to a bucket, and newer records exist only there; \
+                     run `verdict import --bucket` to download all of them, or delete the file \
+                     {} to serve the data as of the move",
                 cache_dir::MOVED
             ))));
         }
         kafka_dir::check(root).map_err(unusable)
     }
 
-    /// Takes a directory for what may be lost, and empties it: one that is absent, empty, or was
-    /// taken so before.
+    /// Opens a directory as a cache and empties it. The directory must be missing, empty or already
+    /// a cache.
     ///
     /// # Errors
-    /// As [`DataDir::open`], and [`DataDirError::Unusable`] when it holds anything else.
+    /// As for [`DataDir::open`], and [`DataDirError::Unusable`] if the directory has other
+    /// contents.
     pub fn open_cache(root: &Path) -> Result<Self, DataDirError> {
         let unusable = |error| DataDirError::Unusable { path: root.to_owned(), error };
         if !cache_dir::may_be_emptied(root).map_err(unusable)? {
             return Err(unusable(io::Error::other(
-                "it holds something, and a member of a cluster empties its data directory at each \
-                 start: name one that is empty or new",
+                "it is not empty, and a clustered broker deletes the contents of its data \
+                     directory at each start; use a new or empty directory",
             )));
         }
         let dir = Self::open(root)?;
@@ -97,10 +101,10 @@ impl DataDir {
         Ok(Self { is_cache: true, ..dir })
     }
 
-    /// Creates the directory when it is absent, and locks it.
+    /// Creates the directory if it does not exist, and locks it.
     ///
     /// # Errors
-    /// [`DataDirError::Locked`] when another process has it.
+    /// [`DataDirError::Locked`] if another process holds the lock.
     pub fn open(root: &Path) -> Result<Self, DataDirError> {
         let unusable = |error| DataDirError::Unusable { path: root.to_owned(), error };
         fs::create_dir_all(root).map_err(unusable)?;
@@ -116,8 +120,9 @@ impl DataDir {
             Err(TryLockError::Error(error)) => return Err(unusable(error)),
         }
         let kafkas = || kafkas_lock(&lock, LockKind::Exclusive).map_err(unusable);
-        // On NFS both kinds are one, and the first may be what is in the way of the second: that alone keeps
-        // everybody out there.
+        // On NFS, `flock` is implemented with `fcntl` locks, so the first lock can block the
+        // second. In that case release the first, because the `fcntl` lock alone excludes both
+        // kinds there.
         if kafkas()? || (lock.unlock().is_ok() && kafkas()?) {
             Ok(Self { root: root.to_owned(), lock: Arc::new(lock), is_cache: false })
         } else {
@@ -126,18 +131,18 @@ impl DataDir {
     }
 }
 
-/// Performs operations below a data directory.
+/// Performs file operations within a data directory.
 pub struct DiskFiles {
     dir: DataDir,
     handles: Handles,
-    /// `None` for a cache, of which nothing has to reach the disk.
+    /// `None` for a cache directory, which needs no durability.
     write_back: Option<WriteBack>,
-    /// Each [`OpenRun`] holds one.
+    /// Each [`OpenRun`] holds a clone.
     open_runs: Arc<()>,
 }
 
 impl DiskFiles {
-    /// Operations below `dir`, which stays locked as long as this value lives.
+    /// Creates a file system for `dir`, which stays locked until this value is dropped.
     #[must_use]
     pub fn new(dir: DataDir) -> Self {
         let start = || WriteBack::start(dir.root.clone(), write_out(Arc::clone(&dir.lock)));
@@ -145,15 +150,18 @@ impl DiskFiles {
         Self { dir, handles: Handles::default(), write_back, open_runs: Arc::new(()) }
     }
 
-    /// The place of a path on the disk. Refuses one that would leave the data directory; the core
-    /// builds its paths from checked names, so that is a second fence.
+    /// Resolves a path against the data directory. Rejects a path that would escape it. This is
+    /// defence in depth, because the core builds its paths from validated names.
     fn place(&self, path: &str) -> io::Result<PathBuf> {
         let inside = path.is_empty()
             || path.split('/').all(|part| !matches!(part, "" | "." | "..") && !part.contains('\0'));
         if inside {
             Ok(self.dir.root.join(path))
         } else {
-            Err(io::Error::new(io::ErrorKind::InvalidInput, "a path outside the data directory"))
+            Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "the path is outside the data directory",
+            ))
         }
     }
 
@@ -174,7 +182,7 @@ impl DiskFiles {
         };
         let mut names = Vec::new();
         for entry in entries {
-            // A name that is not UTF-8 is none of ours.
+            // The broker never creates names that are not valid UTF-8.
             if let Ok(name) = entry?.file_name().into_string() {
                 names.push(name);
             }
@@ -194,7 +202,7 @@ impl DiskFiles {
 
     fn read(&self, path: &FilePath, position: u64, length: u32) -> io::Result<FileOutcome> {
         let file = self.file(path, false)?;
-        // What is asked may be far more than there is; memory follows what there is.
+        // The requested length may far exceed the file, so allocate only for the bytes that exist.
         let there = file.metadata()?.len().saturating_sub(position).min(u64::from(length));
         let there = usize::try_from(there).unwrap_or(usize::MAX);
         let mut bytes = Vec::with_capacity(there);
@@ -227,7 +235,7 @@ impl DiskFiles {
         self.write_back.as_ref().map_or(Ok(()), |write_back| write_back.sync(&paths))
     }
 
-    /// A path no longer names the file, or the folder, that it did.
+    /// Drops the cached state of a file or directory that was removed, renamed or replaced.
     fn forget(&self, path: &FilePath) {
         self.handles.forget(path.as_str());
         if let Some(write_back) = &self.write_back {
@@ -235,7 +243,8 @@ impl DiskFiles {
         }
     }
 
-    /// A segment that an import linked is Apache Kafka's too: that keeps its bytes.
+    /// Truncates a file. A segment that an import hard-linked is shared with Apache Kafka, so it is
+    /// replaced with a truncated copy instead.
     fn truncate(&self, path: &FilePath, length: u64) -> io::Result<()> {
         let file = self.file(path, false)?;
         if file.metadata()?.nlink() < 2 {
@@ -256,7 +265,7 @@ impl DiskFiles {
         let file = self.file(path, true)?;
         match rustix::fs::fallocate(&*file, FallocateFlags::empty(), 0, length) {
             Ok(()) => Ok(()),
-            // The file system cannot reserve; then the length alone has to do.
+            // The file system does not support preallocation, so only set the length.
             Err(Errno::OPNOTSUPP) => {
                 if file.metadata()?.len() < length {
                     file.set_len(length)
@@ -286,7 +295,7 @@ impl DiskFiles {
             FileOp::Sync { .. } | FileOp::SyncFolder { .. } | FileOp::SyncAll { .. }
                 if self.dir.is_cache => {}
             FileOp::Sync { path } => {
-                // Here a file that is absent is an error.
+                // Unlike `SyncAll`, this operation fails if the file does not exist.
                 self.file(path, false)?;
                 self.sync([path])?;
             }
@@ -299,7 +308,8 @@ impl DiskFiles {
             FileOp::Rename { source, target } => self.rename(source, target)?,
             FileOp::Remove { path } => {
                 let removed = absent_is_fine(fs::remove_file(self.place(path.as_str())?));
-                // After it: another lane may have opened the file up to then.
+                // Forget the handle only after the removal, because another I/O worker may open the
+                // file until then.
                 self.forget(path);
                 removed?;
             }
@@ -335,7 +345,8 @@ impl Files for DiskFiles {
             return None;
         }
         let path = run.path.as_str();
-        // One that is opened here is not kept for others: its removal may be under way.
+        // Do not cache a handle that is opened here, because the file may be being removed
+        // concurrently.
         let file = match self.handles.open_one(path) {
             Some(file) => file,
             None => Arc::new(File::open(self.place(path).ok()?).ok()?),
@@ -357,21 +368,27 @@ impl Files for DiskFiles {
     }
 }
 
-/// How pieces reach the disk that a file is on which nobody writes to.
+/// Returns the function that writes back one chunk. `unchanged` is a file on the same disk that is
+/// never written.
 fn write_out(unchanged: Arc<File>) -> WriteOut {
-    // Asked once: later on a refusal could not be told from a write that failed.
+    // Probe for support once. Later, a lack of support could not be distinguished from a failed
+    // write.
     if let Err(error) = sync_file_range::write_out(&unchanged, &(0..1)) {
-        tracing::debug!(%error, "files are not written back before their syncs");
+        tracing::debug!(
+            %error,
+            "sync_file_range is not available; background write-back is disabled"
+        );
         return Box::new(|_, _| Ok(()));
     }
     Box::new(move |file, bytes| {
         sync_file_range::write_out(file, bytes)?;
-        // The sync of any file empties the disk's own cache, where the pieces would pile up.
+        // Syncing any file flushes the disk's write cache, in which the chunks would otherwise
+        // accumulate.
         unchanged.sync_data()
     })
 }
 
-/// `pwritev` until everything is written; where that ends.
+/// Calls `pwritev` until all data is written, and returns the end position.
 fn write_all_vectored_at(file: &File, data: &[Bytes], mut at: u64) -> io::Result<u64> {
     let mut slices: Vec<IoSlice<'_>> =
         data.iter().filter(|part| !part.is_empty()).map(|part| IoSlice::new(part)).collect();
@@ -406,26 +423,28 @@ fn file_error(error: &io::Error) -> FileError {
     }
 }
 
-/// The operation for a log line: its kind and place, never its data.
+/// Describes an operation for a log line, without its data.
 fn describe(op: &FileOp) -> String {
     match op {
         FileOp::List { folder } => format!("list {folder}"),
-        FileOp::Length { path } => format!("length of {path}"),
-        FileOp::Read { path, position, length } => format!("read {length} at {position} of {path}"),
+        FileOp::Length { path } => format!("get length of {path}"),
+        FileOp::Read { path, position, length } => {
+            format!("read {length} bytes at position {position} of {path}")
+        }
         FileOp::Write { path, position, sync, .. } => {
-            format!("write at {position} of {path}, sync {sync}")
+            format!("write at position {position} of {path} (sync: {sync})")
         }
         FileOp::Sync { path } => format!("sync {path}"),
-        FileOp::SyncFolder { folder } => format!("sync folder {folder}"),
+        FileOp::SyncFolder { folder } => format!("sync directory {folder}"),
         FileOp::SyncAll { files, folders } => {
-            format!("sync {} files and {} folders", files.len(), folders.len())
+            format!("sync {} files and {} directories", files.len(), folders.len())
         }
-        FileOp::Truncate { path, length } => format!("truncate {path} to {length}"),
-        FileOp::Allocate { path, length } => format!("allocate {length} for {path}"),
+        FileOp::Truncate { path, length } => format!("truncate {path} to {length} bytes"),
+        FileOp::Allocate { path, length } => format!("allocate {length} bytes for {path}"),
         FileOp::Rename { source, target } => format!("rename {source} to {target}"),
         FileOp::Remove { path } => format!("remove {path}"),
-        FileOp::CreateFolder { folder } => format!("create folder {folder}"),
-        FileOp::RemoveFolder { folder } => format!("remove folder {folder}"),
+        FileOp::CreateFolder { folder } => format!("create directory {folder}"),
+        FileOp::RemoveFolder { folder } => format!("remove directory {folder}"),
     }
 }
 
@@ -436,18 +455,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_broker_on_the_same_directory_is_refused() {
+    fn second_broker_cannot_lock_the_data_directory() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let first = DataDir::open(dir.path()).expect("the first one");
+        let first = DataDir::open(dir.path()).expect("first lock");
         assert!(matches!(DataDir::open(dir.path()), Err(DataDirError::Locked(_))));
         drop(first);
-        DataDir::open(dir.path()).expect("free again");
+        DataDir::open(dir.path()).expect("the lock was released");
     }
 
     #[test]
-    fn a_write_of_more_parts_than_the_kernel_takes_at_once_is_whole() {
+    fn write_with_more_buffers_than_iov_max_is_complete() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let files = DiskFiles::new(DataDir::open(dir.path()).expect("a data directory"));
+        let files = DiskFiles::new(DataDir::open(dir.path()).expect("open the data directory"));
         let data: Vec<Bytes> = (0..3_000_u32).map(|i| i.to_be_bytes().to_vec().into()).collect();
         let path = FilePath::from("parts");
         let write = FileOp::Write {
@@ -463,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_has_another_name_is_left_as_it_is_when_ours_is_cut() {
+    fn truncating_a_hard_linked_file_preserves_the_other_link() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let kafkas = dir.path().join("kafkas");
         let files = DiskFiles::new(DataDir::open(&dir.path().join("data")).expect("ours"));
@@ -478,9 +497,9 @@ mod tests {
     }
 
     #[test]
-    fn a_path_cannot_leave_the_data_directory() {
+    fn path_outside_the_data_directory_is_rejected() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let files = DiskFiles::new(DataDir::open(dir.path()).expect("a data directory"));
+        let files = DiskFiles::new(DataDir::open(dir.path()).expect("open the data directory"));
         for path in ["../x", "/etc/passwd", "a/../../b", "a//b", "."] {
             let op = FileOp::Length { path: FilePath::from(path) };
             assert_eq!(files.perform(op), Err(FileError::Io), "{path}");
@@ -488,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_told_apart_from_a_broken_one() {
+    fn disk_full_is_distinguished_from_other_io_errors() {
         assert_eq!(file_error(&Errno::NOSPC.into()), FileError::NoSpace);
         assert_eq!(file_error(&Errno::DQUOT.into()), FileError::NoSpace);
         assert_eq!(file_error(&Errno::NOENT.into()), FileError::NotFound);

@@ -1,14 +1,15 @@
-//! How large the volume is that the data is on, for DescribeLogDirs: the node knows its files only.
+//! Adds the size of the data volume to DescribeLogDirs responses. The node knows only the sizes of
+//! its own files.
 
 use verdict_core::wire::Response;
 
 use crate::storage::Files;
 
-/// Puts the sizes into an answer that has a place for them.
+/// Sets the total and usable bytes in a DescribeLogDirs response. Other responses are unchanged.
 pub(crate) fn put_into(files: &dyn Files, response: &mut Response) {
     let Response::DescribeLogDirs(data) = response else { return };
     let Some(volume) = files.volume() else { return };
-    // As Java tells file systems that are larger than its numbers.
+    // Saturate, as Apache Kafka does for file systems whose size overflows a Java `long`.
     let told = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     for dir in data.results.iter_mut().filter(|dir| dir.error_code == 0) {
         dir.total_bytes = told(volume.total_bytes);
@@ -29,17 +30,19 @@ mod tests {
         let data = DescribeLogDirsResponseData::default().with_results(vec![dir]);
         let mut response = Response::DescribeLogDirs(data);
         put_into(files, &mut response);
-        let Response::DescribeLogDirs(data) = response else { unreachable!("it is what it was") };
+        let Response::DescribeLogDirs(data) = response else {
+            unreachable!("the response type does not change")
+        };
         (data.results[0].total_bytes, data.results[0].usable_bytes)
     }
 
     #[test]
-    fn the_volume_of_a_real_directory_has_a_size() {
+    fn describe_log_dirs_reports_the_volume_size() {
         let folder = tempfile::tempdir().unwrap();
         let files = DiskFiles::new(DataDir::open(folder.path()).unwrap());
         let (total, usable) = sizes(&files, 0);
         assert!(0 < usable && usable <= total, "{usable} of {total}");
-        assert_eq!(sizes(&files, 56), (-1, -1), "of a directory that fails nothing is known");
+        assert_eq!(sizes(&files, 56), (-1, -1), "a failed directory has no sizes");
         assert_eq!(sizes(&MemoryDisk::new().boot(|| 0), 0), (-1, -1));
     }
 }

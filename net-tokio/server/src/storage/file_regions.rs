@@ -5,11 +5,11 @@ use verdict_core::wire::Response;
 
 use crate::storage::{Files, OpenRun};
 
-/// What an answer left in files, in its order.
+/// The open file regions of a response, in order.
 pub(crate) type Opened = Vec<OpenRun>;
 
-/// Opens the files in which an answer left bytes. To be called before the node is given anything
-/// else. When one of them cannot be opened, what is in all of them is read into the answer.
+/// Opens the file regions of a response. Must be called before the node receives another input. If
+/// any region cannot be opened, all of them are read into the response instead.
 pub(crate) fn open(files: &dyn Files, response: &mut Response) -> Result<Opened, &'static str> {
     let opened: Option<Opened> = response.files().iter().map(|(_, run)| files.open(run)).collect();
     if let Some(opened) = opened {
@@ -23,7 +23,12 @@ pub(crate) fn open(files: &dyn Files, response: &mut Response) -> Result<Opened,
         }
     });
     read.map(|()| Vec::new()).map_err(|FileRun { path, position, length }| {
-        tracing::error!(%path, position, length, "a segment does not hold what it should");
-        "records cannot be read"
+        tracing::error!(
+            %path,
+            position,
+            length,
+            "failed to read records from a segment file for a Fetch response"
+        );
+        "failed to read records from a segment file"
     })
 }

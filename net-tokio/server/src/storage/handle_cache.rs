@@ -1,15 +1,16 @@
-//! Open files, the least recently used closed first.
+//! An LRU cache of open files.
 //!
-//! Closing a handle loses no error: since Linux 4.17 a write-back error that nobody was told of
-//! is reported to the next handle that syncs the file.
+//! Closing a handle does not lose errors: since Linux 4.17, an unreported write-back error is
+//! reported to the next handle that syncs the file.
 //!
-//! No file is opened or closed under the lock. Either may wait for the disk, and the last close of a
-//! removed segment frees all of it, while the journal wants its handle.
+//! Files are never opened or closed while the lock is held. Both can block on the disk, and the
+//! last close of a removed segment frees all its blocks, which would delay journal writes.
 
 use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// How many files stay open. Two journals, and a log and its indexes for a dozen partitions.
+/// The capacity of the cache: enough for the two journal files, and the log and index files of a
+/// dozen partitions.
 const OPEN_FILES_MAX: usize = 64;
 
 /// A bounded set of open files by path.
@@ -18,14 +19,15 @@ pub(super) struct Handles(Mutex<Open>);
 
 #[derive(Default)]
 struct Open {
-    /// The most recently used last. Short enough that a scan is cheaper than a map.
+    /// Ordered with the most recently used last. The list is short, so a scan is cheaper than a
+    /// map.
     files: Vec<(Box<str>, Arc<File>)>,
-    /// How often a path was forgotten.
+    /// The number of invalidations so far.
     forgotten: u64,
 }
 
 impl Handles {
-    /// The open file of a path, opened by `open` when there is none yet.
+    /// Returns the cached handle for a path, or opens the file with `open`.
     pub(super) fn get(
         &self,
         path: &str,
@@ -41,7 +43,8 @@ impl Handles {
         drop(known);
         let file = Arc::new(open()?);
         let mut known = self.lock();
-        // Else the path may name another file by now.
+        // After a concurrent invalidation the path may refer to a different file, so do not cache
+        // the handle.
         if known.forgotten == forgotten {
             known.files.push((path.into(), Arc::clone(&file)));
         }
@@ -51,13 +54,13 @@ impl Handles {
         Ok(file)
     }
 
-    /// The file of a path if it is open.
+    /// Returns the handle for a path if it is cached.
     pub(super) fn open_one(&self, path: &str) -> Option<Arc<File>> {
         let known = self.lock();
         known.files.iter().rev().find(|(name, _)| **name == *path).map(|(_, file)| Arc::clone(file))
     }
 
-    /// Forgets a path that no longer names what it did, and every file below it.
+    /// Invalidates a path and all files below it.
     pub(super) fn forget(&self, path: &str) {
         let is_gone = |name: &str| {
             name.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -79,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_get_their_files_while_one_is_opened() {
+    fn lock_is_not_held_while_a_file_is_opened() {
         let handles = Handles::default();
         let open = || {
             assert!(handles.0.try_lock().is_ok());
@@ -90,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_removed_while_it_was_opened_is_not_kept() {
+    fn file_removed_while_being_opened_is_not_cached() {
         let handles = Handles::default();
         handles.get("t-0/a", || tempfile::tempfile().inspect(|_| handles.forget("t-0"))).unwrap();
         assert!(handles.open_one("t-0/a").is_none());

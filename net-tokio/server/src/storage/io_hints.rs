@@ -1,13 +1,13 @@
-//! What the node and the work in the background of its disk tell each other. Nobody waits here, and
-//! no promise depends on it: a value that is out of date costs time only.
+//! Hints exchanged between the request scheduler and background write-back. Access never blocks,
+//! and a stale value affects only performance, not correctness.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-/// Bytes that are written back at once when nobody is held up by it.
+/// The write-back chunk size when write-back delays no request.
 pub(crate) const WIDE_PIECE_BYTES: u64 = 2 << 20;
 
-/// Signs between a node and its disk.
+/// The hints that the request scheduler and background write-back share.
 #[derive(Debug)]
 pub struct Lights {
     small_waits: AtomicBool,
@@ -18,18 +18,18 @@ pub struct Lights {
     is_behind: AtomicBool,
 }
 
-/// What a node wants of the work in the background.
+/// The scheduler's policy for background write-back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wish {
-    /// A small request waits for the disk right now.
+    /// A small request is currently waiting for the disk.
     pub(crate) small_waits: bool,
-    /// Small requests come: the disk is to be given little at a time.
+    /// Small requests are expected, so the disk should be given little work at a time.
     pub(crate) is_gentle: bool,
-    /// Files are written back behind their writers, and not only before their syncs.
+    /// Files are written back continuously, not only before they are synced.
     pub(crate) is_steady: bool,
-    /// Syncs are waited for, and are to end as soon as they can.
+    /// Requests are waiting for syncs, which should complete as soon as possible.
     pub(crate) is_pressed: bool,
-    /// Bytes to write back at once.
+    /// The number of bytes to write back at a time.
     pub(crate) piece_bytes: u64,
 }
 
@@ -69,7 +69,8 @@ impl Lights {
         self.is_behind.store(is_behind, Relaxed);
     }
 
-    /// Whether a sync waits for the disk to catch up with the writers, and they are too fast for it.
+    /// Returns whether a sync is waiting for write-back while producers write faster than the disk
+    /// can catch up.
     pub(crate) fn is_behind(&self) -> bool {
         self.is_behind.load(Relaxed)
     }

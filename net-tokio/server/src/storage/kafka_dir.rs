@@ -1,4 +1,5 @@
-//! Whose a data directory is: Verdict's, Apache Kafka's, or of an import that has not ended.
+//! Detects whether a data directory belongs to Verdict, to Apache Kafka, or to an unfinished
+//! import.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,31 +9,32 @@ use verdict_core::store::export::{JOURNAL_FILES, logs};
 use verdict_core::store::import::{CHECKPOINT_FILES, folder_name};
 use verdict_core::types::PartitionId;
 
-/// What says that Verdict has served a directory: its journal and its checkpoints.
+/// The files that show that Verdict has used a directory: the journal and the checkpoints.
 const OURS: [&str; 4] = ["journal-0", "journal-1", "verdict-checkpoint", "verdict-checkpoint.copy"];
-/// Apache Kafka's own words about a directory.
+/// The file that Apache Kafka creates in each of its log directories.
 const META_PROPERTIES: &str = "meta.properties";
-/// In a directory that an import has not finished.
+/// The marker file of an unfinished import.
 pub const UNFINISHED_IMPORT: &str = "verdict-import-unfinished";
 
-/// Why a directory is not opened.
+/// The reason why a directory must not be opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unreadable {
     #[error(
-        "it is a directory of Apache Kafka. `verdict import {} --data NEW` makes one of Verdict's out \
-         of it; nothing in it was changed", .0.display()
+        "it is an Apache Kafka log directory and was not modified; run `verdict import {} \
+             --data NEW` to convert it", .0.display()
     )]
     Kafkas(PathBuf),
     #[error(
-        "Apache Kafka has served it since Verdict stopped, and what it wrote would be lost. `verdict \
-         import {} --data NEW` brings all of it; nothing in it was changed", .0.display()
+        "Apache Kafka has written to it since Verdict stopped, and that data would be lost; \
+             run `verdict import {} --data NEW` to convert all of it (the directory was not \
+             modified)", .0.display()
     )]
     KafkaSince(PathBuf),
     #[error("{0}")]
     Unfinished(String),
 }
 
-/// Whether a directory is Verdict's, and nobody else has served it since.
+/// Returns whether a directory belongs to Verdict and Apache Kafka has not used it since.
 #[must_use]
 pub fn is_verdicts(root: &Path) -> bool {
     has_ours(root) && !is_kafkas_since(root)
@@ -42,8 +44,9 @@ fn has_ours(root: &Path) -> bool {
     OURS.iter().any(|name| root.join(name).exists())
 }
 
-/// Whether Apache Kafka has served a directory that Verdict had stopped on: it writes to the metadata log
-/// as soon as it starts. After any other stop the log may be longer than the checkpoint says.
+/// Returns whether Apache Kafka has used the directory since Verdict shut down cleanly. Kafka
+/// appends to the metadata log as soon as it starts, so the log is then longer than the checkpoint
+/// records. After an unclean shutdown the log may be longer anyway, so the result is false.
 fn is_kafkas_since(root: &Path) -> bool {
     if !root.join(META_PROPERTIES).exists() {
         return false;
@@ -66,11 +69,11 @@ fn is_kafkas_since(root: &Path) -> bool {
     })
 }
 
-/// Says whose a directory is that we can't open. Changes nothing.
+/// Checks that Verdict may open a directory, without modifying it.
 ///
 /// # Errors
 ///
-/// [`Unreadable`], or what the system said, as an error of its own.
+/// An I/O error, or an [`Unreadable`] wrapped in one.
 pub(super) fn check(root: &Path) -> io::Result<()> {
     match std::fs::read_to_string(root.join(UNFINISHED_IMPORT)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -96,7 +99,7 @@ pub(super) fn check(root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether this is the folder of a partition with a segment in it.
+/// Returns whether the path is a partition directory that contains a segment.
 fn holds_segments(path: &Path) -> io::Result<bool> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_partition = name.rsplit_once('-').is_some_and(|(topic, partition)| {
@@ -119,7 +122,7 @@ mod tests {
 
     use super::*;
 
-    /// A directory with these files in it; what is wrong with it.
+    /// Checks a directory that contains these files, and returns the error message, if any.
     fn judge(files: &[&str]) -> Option<String> {
         let dir = tempfile::tempdir().unwrap();
         for file in files {
@@ -131,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_kafkas_is_to_be_imported_and_one_of_ours_opens() {
+    fn kafka_directory_is_rejected_and_verdict_directory_is_accepted() {
         let begins = "__cluster_metadata-0/00000000000000000000.log";
         for (files, reason) in [
             (&[][..], None),
@@ -141,7 +144,7 @@ mod tests {
             (&["a-0/00000000000000000000.log"], Some("verdict import")),
             (&["a-0/00000000000000000000.log", "journal-0"], None),
             (&["meta.properties", begins, "verdict-checkpoint.copy"], None),
-            // The file says it.
+            // The error message is the content of the marker file.
             (&["verdict-checkpoint", UNFINISHED_IMPORT], Some("x")),
         ] {
             let found = judge(files);
@@ -154,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_does_not_exist_yet_is_nobodys() {
+    fn missing_directory_is_accepted() {
         let dir = tempfile::tempdir().unwrap();
         assert!(check(&dir.path().join("new")).is_ok());
     }

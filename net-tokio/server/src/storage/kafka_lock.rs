@@ -1,5 +1,5 @@
-//! Apache Kafka's kind of lock on a folder's `.lock` file (`fcntl`). Most file systems keep it apart from
-//! `flock`, the kind that the standard library takes.
+//! The `fcntl` lock that Apache Kafka takes on a directory's `.lock` file. On most file systems it
+//! is independent of `flock`, which the standard library uses.
 
 use std::fs::File;
 use std::io;
@@ -7,21 +7,21 @@ use std::io;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 
-/// Who may have the lock beside us.
+/// The mode of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockKind {
-    /// Others who only read.
+    /// A read lock, which other readers can hold at the same time.
     Shared,
-    /// Nobody.
+    /// A write lock, which excludes all other processes.
     Exclusive,
 }
 
-/// Takes the lock until the file is closed, or any other of this process on the same name is; `false`
-/// when a broker has it. Where the file system has no such locks no Apache Kafka can run, and it counts
-/// as taken.
+/// Tries to take the lock, and returns false if another process holds it. The lock is released when
+/// this process closes any descriptor of the file. Returns true on a file system without `fcntl`
+/// locks, because Apache Kafka cannot run there.
 ///
 /// # Errors
-/// What else the system says.
+/// Any other error from `fcntl`.
 pub fn kafkas_lock(file: &File, kind: LockKind) -> io::Result<bool> {
     let operation = match kind {
         LockKind::Shared => FlockOperation::NonBlockingLockShared,

@@ -1,9 +1,9 @@
-//! A disk in memory that outlives the brokers on it and can lose power.
+//! An in-memory disk that survives broker restarts and can simulate power loss.
 //!
-//! It tells what was written from what was made durable, for bytes (until `Sync`) and for names
-//! (until `SyncFolder`). Each [`MemoryDisk::boot`] begins an incarnation; operations of an older
-//! one fail and change nothing, so that what a killed broker's destructors still try is no ghost
-//! write.
+//! It distinguishes written state from durable state, both for file contents (until `Sync`) and for
+//! directory entries (until `SyncFolder`). Each [`MemoryDisk::boot`] starts a new incarnation.
+//! Operations of an earlier incarnation fail without effect, so the destructors of a killed broker
+//! cannot write to the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,19 +14,19 @@ use verdict_core::io::{FileError, FileOp, FileOutcome, FileResult};
 
 use super::Files;
 
-/// Names a file's contents, whatever the file is called.
+/// Identifies a file's contents independently of its path.
 type Inode = u64;
 
-/// What a loss of power leaves of that which was never synced.
+/// The effect of a crash on data that was not synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PowerLoss {
-    /// Nothing: the strictest disk.
+    /// All unsynced data is lost, which is the worst case for a power loss.
     LosesUnsynced,
-    /// Everything: what a killed process leaves on a machine that goes on.
+    /// All unsynced data is kept, as when only the process is killed.
     KeepsUnsynced,
 }
 
-/// The disk. Clones share it.
+/// An in-memory disk. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
@@ -41,7 +41,7 @@ struct State {
     durable: Names,
 }
 
-/// The names of a disk: files and folders.
+/// The directory entries of a disk.
 #[derive(Clone, Debug, Default)]
 struct Names {
     files: BTreeMap<String, Inode>,
@@ -70,7 +70,7 @@ impl Names {
 struct Contents {
     live: Vec<u8>,
     durable: Vec<u8>,
-    /// What turns `durable` into `live`.
+    /// The unsynced changes that turn `durable` into `live`.
     pending: Vec<Change>,
 }
 
@@ -90,7 +90,7 @@ impl Change {
                 }
                 bytes[*position..end].copy_from_slice(data);
             }
-            // The system has zeros for nothing.
+            // A fresh zeroed allocation is cheaper than filling the vector.
             Self::Resize { length } if bytes.is_empty() => *bytes = vec![0; *length],
             Self::Resize { length } => bytes.resize(*length, 0),
         }
@@ -111,7 +111,7 @@ impl Contents {
 }
 
 impl MemoryDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -121,8 +121,9 @@ impl MemoryDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins an incarnation: from here on, only what this returns can use the disk. `latency_us`
-    /// says how long an operation takes to begin, in µs; it is asked once for each.
+    /// Starts a new incarnation. Only the returned handle can use the disk from now on.
+    /// `latency_us` is called once per operation and returns the delay before it starts, in
+    /// microseconds.
     #[must_use]
     pub fn boot(&self, latency_us: fn() -> u64) -> MemoryFiles {
         let mut state = self.state();
@@ -130,7 +131,8 @@ impl MemoryDisk {
         MemoryFiles { disk: self.clone(), incarnation: state.incarnation, latency_us }
     }
 
-    /// Ends the current incarnation, and takes back what was not durable when power is lost.
+    /// Ends the current incarnation. With [`PowerLoss::LosesUnsynced`], also discards everything
+    /// that is not durable.
     pub fn crash(&self, loss: PowerLoss) {
         let mut state = self.state();
         state.incarnation += 1;
@@ -138,7 +140,7 @@ impl MemoryDisk {
             return;
         }
         state.live = state.durable.clone();
-        // The others are as they were.
+        // Files without pending changes already match their durable contents.
         for contents in state.contents.values_mut().filter(|contents| !contents.pending.is_empty())
         {
             contents.live.clone_from(&contents.durable);
@@ -147,7 +149,7 @@ impl MemoryDisk {
     }
 }
 
-/// One incarnation's way to the disk.
+/// One incarnation's handle to the disk.
 #[derive(Clone, Debug)]
 pub struct MemoryFiles {
     disk: MemoryDisk,
@@ -199,7 +201,7 @@ impl State {
             FileOp::SyncFolder { folder } => self.sync_folder(folder.as_str()),
             FileOp::SyncAll { files, folders } => {
                 for path in files {
-                    // One that is absent is no error.
+                    // A missing file is not an error.
                     if let Ok(contents) = self.find(path.as_str()) {
                         contents.sync();
                     }
@@ -239,7 +241,7 @@ impl State {
 
     fn find(&mut self, path: &str) -> Result<&mut Contents, FileError> {
         let inode = self.live.files.get(path).ok_or(FileError::NotFound)?;
-        Ok(self.contents.get_mut(inode).expect("a name's contents live as long as the disk"))
+        Ok(self.contents.get_mut(inode).expect("every directory entry has contents"))
     }
 
     fn find_or_create(&mut self, path: &str) -> Result<&mut Contents, FileError> {
@@ -313,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_of_power_takes_unsynced_bytes_and_names() {
+    fn power_loss_discards_unsynced_data_and_directory_entries() {
         let table = [
             (false, false, None),
             (true, false, None),
@@ -323,25 +325,29 @@ mod tests {
         for (sync, sync_folder, left) in table {
             let disk = MemoryDisk::new();
             let files = disk.boot(|| 0);
-            files.perform(write("log", "new", sync)).expect("a write");
+            files.perform(write("log", "new", sync)).expect("write succeeds");
             if sync_folder {
-                files.perform(FileOp::SyncFolder { folder: "".into() }).expect("a sync");
+                files.perform(FileOp::SyncFolder { folder: "".into() }).expect("sync succeeds");
             }
             disk.crash(PowerLoss::LosesUnsynced);
-            assert_eq!(read(&disk.boot(|| 0), "log"), left, "sync {sync}, folder {sync_folder}");
+            assert_eq!(
+                read(&disk.boot(|| 0), "log"),
+                left,
+                "file synced: {sync}, directory synced: {sync_folder}"
+            );
         }
     }
 
     #[test]
-    fn a_killed_process_leaves_what_it_wrote() {
+    fn process_kill_keeps_unsynced_data() {
         let disk = MemoryDisk::new();
-        disk.boot(|| 0).perform(write("log", "new", false)).expect("a write");
+        disk.boot(|| 0).perform(write("log", "new", false)).expect("write succeeds");
         disk.crash(PowerLoss::KeepsUnsynced);
         assert_eq!(read(&disk.boot(|| 0), "log"), Some(b"new".to_vec()));
     }
 
     #[test]
-    fn a_dead_incarnation_cannot_write() {
+    fn crashed_incarnation_cannot_write() {
         let disk = MemoryDisk::new();
         let dead = disk.boot(|| 0);
         disk.crash(PowerLoss::KeepsUnsynced);

@@ -1,4 +1,5 @@
-//! The data directory: one trait, the real disk, and a disk in memory that can lose power.
+//! Access to the data directory: the file system trait, its implementation on disk, and an
+//! in-memory implementation that can simulate power loss.
 
 mod cache_dir;
 mod dirty_ranges;
@@ -31,53 +32,54 @@ pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdicts};
 pub use self::kafka_lock::{LockKind, kafkas_lock};
 pub use self::memory::{MemoryDisk, MemoryFiles, PowerLoss};
 
-/// Performs file operations, from two lanes at once.
+/// Performs file operations. Several I/O workers call it concurrently.
 pub trait Files: Send + Sync + 'static {
-    /// Performs one operation to its end. May block.
+    /// Performs one operation to completion. May block.
     fn perform(&self, op: FileOp) -> FileResult;
 
-    /// How long the lane is to wait before the operation is performed. Only disks in memory have an
-    /// opinion; it is what lets a crash fall between two operations. Who has one goes through its lane,
-    /// however short it is.
+    /// Returns the simulated delay before an operation. Only in-memory disks return one, which lets
+    /// a crash occur between two operations. An operation with a delay, even of zero, always goes
+    /// through its I/O queue.
     fn latency(&self, _op: &FileOp) -> Option<Duration> {
         None
     }
 
-    /// Opens the file in which an answer left bytes, so that they can be sent from there. To be
-    /// called before the node is given anything else: afterwards the name may be another file's.
-    /// `None` where that cannot be done, or too many are open: the bytes are to be read at once.
+    /// Opens a file region of a response for zero-copy sending. Must be called before the node
+    /// receives another input, after which the path may refer to a different file. Returns `None`
+    /// if the region cannot be opened or too many are open; the caller must then read the bytes
+    /// immediately.
     fn open(&self, _run: &FileRun) -> Option<OpenRun> {
         None
     }
 
-    /// The signs that its work in the background goes by; `None` where it has none.
+    /// Returns the hints that control background write-back, or `None` if there is no write-back.
     fn lights(&self) -> Option<Arc<Lights>> {
         None
     }
 
-    /// The volume that the files are on; `None` where there is none, or it does not say.
+    /// Returns the size of the volume that holds the files, or `None` if it is unknown.
     fn volume(&self) -> Option<Volume> {
         None
     }
 }
 
-/// How large a volume is.
+/// The size of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// Bytes in all.
+    /// The total size in bytes.
     pub total_bytes: u64,
-    /// Bytes that the broker may still fill.
+    /// The bytes that are available to the broker.
     pub usable_bytes: u64,
 }
 
-/// Bytes of an open file, which stay what they are whatever becomes of its name.
+/// A region of an open file. It stays readable even if the file is renamed or removed.
 pub struct OpenRun {
     /// The file.
     pub file: Arc<File>,
-    /// Where they begin.
+    /// The position of the region in the file.
     pub position: u64,
-    /// How many they are.
+    /// The length of the region in bytes.
     pub length: u64,
-    /// Counts those that are open.
+    /// A token whose reference count is the number of open regions.
     _open: Arc<()>,
 }

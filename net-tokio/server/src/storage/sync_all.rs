@@ -1,53 +1,53 @@
-//! Many files and folders made durable at once.
+//! Syncs many files and directories at once.
 //!
-//! A few are synced one by one, up to some hundred several at a time, so that a journaling file system
-//! commits them together. For more there is `syncfs`, where it is known to do what an `fsync` of each
-//! would, and to tell of every write-back error since the file system was opened here (Linux 5.8, for
-//! overlays 5.12; of local file systems).
+//! A few paths are synced sequentially. Up to about a thousand are synced in parallel, so that a
+//! journaling file system commits them together. For more, `syncfs` is used where it is known to be
+//! equivalent to an `fsync` of each file and to report every write-back error since the root
+//! directory was opened. That requires a local file system and Linux 5.8, or 5.12 for overlayfs.
 //!
-//! `syncfs` writes what other processes have in the page cache of that file system, too, and an
-//! error of theirs counts as ours: the safe side. It took seconds beside a program that writes
-//! gigabytes, while the journal filled; so it is for what would take as long without it.
+//! `syncfs` also writes other processes' dirty pages on that file system, and their errors count as
+//! ours, which is safe. It took seconds next to a process that wrote gigabytes, while the journal
+//! filled up. It is therefore used only when individual syncs would take as long.
 
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Up to so many files and folders are synced one by one.
+/// The maximum number of paths that are synced sequentially.
 const ONE_BY_ONE_MAX: usize = 8;
-/// Up to so many are synced each, several at a time.
+/// The maximum number of paths that are synced in parallel if `syncfs` is available.
 const EACH_MAX: usize = 1_024;
-/// Threads that sync each.
+/// The number of threads for parallel syncs.
 const THREADS: usize = 16;
 
-/// Local file systems whose `syncfs` waits until all of it is on the device, by `statfs`'s type.
+/// The `statfs` types of local file systems whose `syncfs` waits until all data is on the device.
 #[cfg(target_os = "linux")]
 const TRUSTED: [u32; 6] = [
     0xEF53,      // ext2, ext3, ext4
     0x5846_5342, // xfs
     0x9123_683E, // btrfs
     0xF2F5_2010, // f2fs
-    0x0102_1994, // tmpfs: nothing of it is durable either way
-    0x794C_7630, // overlayfs: passes it on to the file system below
+    0x0102_1994, // tmpfs: never durable anyway
+    0x794C_7630, // overlayfs: delegates to the underlying file system
 ];
 
-/// The file system of a data directory.
+/// Syncs paths on the file system of a data directory.
 #[derive(Debug)]
 pub(super) struct FileSystem {
-    /// Held from the start: errors since then are told to it. `None` where `syncfs` is not to be
-    /// relied on.
+    /// Kept open from startup, so that `syncfs` reports all errors since then. `None` if `syncfs`
+    /// is not reliable here.
     root: Option<File>,
 }
 
 impl FileSystem {
-    /// The file system that `root` is on.
+    /// Creates a syncer for the file system that contains `root`.
     pub(super) fn of(root: &Path) -> Self {
         let root = File::open(root).ok().filter(is_trusted);
-        tracing::debug!(syncfs = root.is_some(), "how a checkpoint is made durable");
+        tracing::debug!(syncfs = root.is_some(), "selected the sync method for large checkpoints");
         Self { root }
     }
 
-    /// Makes these durable. One that is absent is no error.
+    /// Syncs these paths. A missing path is not an error.
     pub(super) fn sync(&self, places: &[PathBuf]) -> io::Result<()> {
         match &self.root {
             _ if places.len() <= ONE_BY_ONE_MAX => places.iter().try_for_each(|place| sync(place)),
@@ -69,7 +69,7 @@ fn syncfs(_root: &File) -> io::Result<()> {
 
 #[cfg(target_os = "linux")]
 fn is_trusted(root: &File) -> bool {
-    // Not from /proc, which services and containers may not see all of.
+    // Use `uname`, because services and containers may have restricted access to /proc.
     let uname = rustix::system::uname();
     let version = uname.release().to_string_lossy();
     let known = rustix::fs::fstatfs(root)
@@ -82,7 +82,7 @@ fn is_trusted(_root: &File) -> bool {
     false
 }
 
-/// The first two numbers of a kernel's release.
+/// Parses the major and minor version of a kernel release.
 #[cfg(target_os = "linux")]
 fn parse_version(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
@@ -116,12 +116,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_folders_and_what_is_absent_are_synced_either_way() {
+    fn sync_accepts_files_directories_and_missing_paths() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut places: Vec<PathBuf> =
             (0..EACH_MAX).map(|number| dir.path().join(number.to_string())).collect();
         for place in &places[..40] {
-            std::fs::write(place, b"x").expect("a file");
+            std::fs::write(place, b"x").expect("write a file");
         }
         places.push(dir.path().to_owned());
         let with = FileSystem::of(dir.path());
@@ -136,7 +136,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn kernel_releases_are_read() {
+    fn kernel_version_is_parsed() {
         assert_eq!(parse_version("5.8.0-generic"), Some((5, 8)));
         assert_eq!(parse_version("6.18.44-fc-v657\n"), Some((6, 18)));
         assert_eq!(parse_version("x"), None);

@@ -1,12 +1,13 @@
-//! A part of a file sent to its disk: `sync_file_range`, which neither std nor rustix has.
+//! A binding for `sync_file_range`, which neither std nor rustix provides.
 //!
-//! It makes nothing durable. Neither the file's length nor the disk's own cache is looked after.
+//! It does not make data durable, because it flushes neither the file's metadata nor the disk's
+//! write cache.
 
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 
-/// Writes what the page cache has changed of these bytes, and waits for that.
+/// Writes back the dirty pages in a range and waits for completion.
 #[cfg(target_os = "linux")]
 pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
     use std::ffi::{c_int, c_uint};
@@ -17,7 +18,8 @@ pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
 
     #[expect(
         unsafe_code,
-        reason = "it takes an open file and numbers, and touches no memory of ours"
+        reason = "sync_file_range takes only a file descriptor and integers, and accesses no process \
+             memory"
     )]
     unsafe extern "C" {
         safe fn sync_file_range(fd: BorrowedFd<'_>, from: i64, length: i64, flags: c_uint)
@@ -32,7 +34,7 @@ pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
     }
 }
 
-/// Other systems have nothing like it.
+/// Returns `Unsupported`, because other systems have no equivalent.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn write_out(_file: &File, _bytes: &Range<u64>) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
@@ -45,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_takes_a_part_of_a_file_and_says_what_it_does_not_take() {
+    fn write_out_accepts_a_file_and_rejects_a_pipe() {
         write_out(&tempfile::tempfile().unwrap(), &(5 << 30..6 << 30)).unwrap();
         let pipe = File::from(OwnedFd::from(io::pipe().unwrap().1));
         assert_eq!(write_out(&pipe, &(0..1)).unwrap_err().kind(), io::ErrorKind::NotSeekable);

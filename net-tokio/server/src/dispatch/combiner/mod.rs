@@ -1,16 +1,18 @@
-//! A machine that whoever has work for it drives.
+//! Flat combining: the thread that submits an input runs the state machine, unless another thread
+//! already does.
 //!
-//! A request that had to wait for a thread of the machine's own would pay two wake-ups, there and
-//! back, which take longer than most requests do. So who has an input queues it and, if nobody
-//! drives the machine, drives it: handles what is queued, one input at a time, until nothing is
-//! left. Who finds somebody driving goes on, that one will see the input ([`crate::dispatch::combiner::queue`]).
+//! Handing a request to a dedicated thread and back costs two wake-ups, which take longer than most
+//! requests. A submitter therefore queues its input and, if the state machine is idle, drives it
+//! until the queues are empty. If another thread is driving, the submitter returns and that thread
+//! handles the input (see [`crate::dispatch::combiner::queue`]).
 //!
-//! * Urgent inputs go before events, what the machine has for itself before both. Events of one
-//!   sender stay in order. At most `room` of them are queued; then senders wait.
-//! * A guest has a budget, so that it gets back to what it is for; beyond it the machine goes to
-//!   its owner, which has none and keeps it as long as there is something to do.
-//! * Ticks are given by whoever drives, and by the owner when nobody does.
-//! * A panic of the machine ends the process, whoever drove it.
+//! * The state machine's internal inputs come first, then urgent inputs, then events. The events of
+//!   one sender stay in order. The event queue is bounded, and senders wait while it is full.
+//! * A submitter has a budget of inputs, so that it can return to its own work. When the budget is
+//!   spent, the owner thread takes over and drives until the queues are empty.
+//! * The driving thread runs the timers. The owner wakes up for them when the state machine is
+//!   idle.
+//! * A panic in the state machine aborts the process, regardless of which thread drives it.
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -20,42 +22,44 @@ use verdict_transport::runtime;
 
 use crate::dispatch::combiner::queue::{Inbox, Left, Next, Pushed};
 
-/// What can be driven.
+/// A state machine that a [`Driven`] can run.
 pub(crate) trait Machine {
-    /// What goes first.
+    /// Inputs with high priority and an unbounded queue.
     type Urgent;
-    /// What is bounded, and goes last.
+    /// Inputs with low priority and a bounded queue.
     type Event;
 
-    /// Handles one input to its end, and gives itself a tick if one is due then.
+    /// Handles one input completely, and then runs the timers if one is due.
     fn handle(&mut self, input: Next<Self::Urgent, Self::Event>);
-    /// Takes what it has for itself.
+    /// Takes the next internal input, which the state machine queued for itself.
     fn own(&mut self) -> Option<Self::Urgent>;
-    /// Whether it has something for itself.
+    /// Returns whether an internal input is queued.
     fn has_own(&self) -> bool;
-    /// Gives itself a tick if one is due; whether it did.
+    /// Runs the timers if one is due. Returns whether there was any work.
     fn tick_when_due(&mut self) -> bool;
-    /// When it wants its next tick.
+    /// Returns the time at which the next timer is due.
     fn next_timeout(&self) -> Option<Timestamp>;
-    /// Whether its life is over, so that it must not be given anything any more.
+    /// Returns whether the state machine has stopped and must receive no more inputs.
     fn is_over(&self) -> bool;
 }
 
-/// The machine is gone.
+/// The error returned when an input is submitted after the combiner was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone;
 
-/// A machine, the inputs that wait for it, and who drives it.
+/// A state machine and its input queues, driven by one thread at a time.
 pub(crate) struct Driven<M: Machine> {
     inbox: Mutex<Inbox<M::Urgent, M::Event>>,
-    /// Locked by who drives, which the inbox says; nobody ever waits for it, but who closes.
+    /// Locked by the thread that the input queue designates as the driver. Only `close` ever waits
+    /// for this lock.
     machine: Mutex<Option<M>>,
     room: Semaphore,
     owner: Notify,
 }
 
 impl<M: Machine> Driven<M> {
-    /// A machine to come, with room for that many events. Inputs wait until its owner begins.
+    /// Creates a combiner that queues up to `capacity` events. Inputs wait until the owner calls
+    /// [`Self::begin`].
     pub(crate) fn new(room: usize) -> Self {
         Self {
             inbox: Mutex::new(Inbox::new()),
@@ -65,21 +69,21 @@ impl<M: Machine> Driven<M> {
         }
     }
 
-    /// Brings an event, when there is room for it, and drives for at most `budget` inputs.
+    /// Submits an event, waiting while the queue is full, and drives for at most `budget` inputs.
     pub(crate) async fn tell(&self, event: M::Event, budget: u32) -> Result<(), Gone> {
-        // Its room is given back when it is taken.
+        // The permit is returned when the event is dequeued.
         self.room.acquire().await.map_err(|_| Gone)?.forget();
         let pushed = self.inbox().push(Next::Event(event));
         self.after(pushed, budget)
     }
 
-    /// Brings an urgent input, and drives for at most `budget` inputs.
+    /// Submits an urgent input and drives for at most `budget` inputs.
     pub(crate) fn urge(&self, input: M::Urgent, budget: u32) -> Result<(), Gone> {
         let pushed = self.inbox().push(Next::Urgent(input));
         self.after(pushed, budget)
     }
 
-    /// Brings an urgent input for the owner to handle, or for who drives already.
+    /// Submits an urgent input without driving. The current driver or the owner handles it.
     pub(crate) fn urge_owner(&self, input: M::Urgent) -> Result<(), Gone> {
         let pushed = self.inbox().push_for_owner(Next::Urgent(input));
         self.after(pushed, 0)
@@ -90,7 +94,8 @@ impl<M: Machine> Driven<M> {
             Pushed::Seen => {}
             Pushed::Drive => {
                 let left = runtime::unforgiving(|| self.drive(Some(budget)));
-                // Not while the machine is locked: the owner would wait for it.
+                // Wake the owner only after the state machine is unlocked, or it would block on the
+                // lock.
                 if matches!(left, Left::WakeOwner | Left::Over) {
                     self.owner.notify_one();
                 }
@@ -101,36 +106,34 @@ impl<M: Machine> Driven<M> {
         Ok(())
     }
 
-    /// The owner's: puts the machine in its place, before the first [`drive_as_owner`].
-    ///
-    /// [`drive_as_owner`]: Self::drive_as_owner
+    /// Installs the state machine. The owner calls this before the first [`Self::drive_as_owner`].
     pub(crate) fn begin(&self, machine: M) {
         *self.machine() = Some(machine);
     }
 
-    /// The owner's: drives until nothing is left, unless a guest drives. Whether the machine's life
-    /// is over.
+    /// Drives until the queues are empty, unless a submitter is driving. Returns whether the state
+    /// machine has stopped.
     pub(crate) fn drive_as_owner(&self) -> bool {
         self.inbox().enter() && runtime::unforgiving(|| self.drive(None)) == Left::Over
     }
 
-    /// The owner's: until when it may sleep.
+    /// Returns the time until which the owner may sleep.
     pub(crate) fn alarm(&self) -> Option<Timestamp> {
         self.inbox().alarm()
     }
 
-    /// The owner's: it slept until the alarm.
+    /// Clears the alarm. The owner calls this when its sleep ends.
     pub(crate) fn rang(&self) {
         self.inbox().rang();
     }
 
-    /// The owner's: returns when it is to drive, or its alarm is earlier.
+    /// Waits until the owner must drive or its alarm has moved earlier.
     pub(crate) async fn woken(&self) {
         self.owner.notified().await;
     }
 
-    /// Ends it: the machine is dropped as soon as who drives has handled its input, and all that
-    /// waits with it.
+    /// Closes the combiner. Drops the queued inputs, and drops the state machine as soon as the
+    /// current driver has finished its input.
     pub(crate) fn close(&self) {
         let dropped = self.inbox().close();
         self.room.close();
@@ -139,10 +142,10 @@ impl<M: Machine> Driven<M> {
         drop(machine);
     }
 
-    /// Drives until nothing is left, or the budget is spent and the machine the owner's.
+    /// Drives until the queues are empty, or until the budget is spent and the owner takes over.
     fn drive(&self, budget: Option<u32>) -> Left {
         let mut machine = self.machine();
-        // None: closed in the meantime.
+        // `None` means that the combiner was closed in the meantime.
         let Some(machine) = machine.as_mut() else { return Left::Over };
         let mut handled = 0;
         loop {
@@ -176,11 +179,11 @@ impl<M: Machine> Driven<M> {
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox<M::Urgent, M::Event>> {
-        self.inbox.lock().expect("nothing under this lock panics")
+        self.inbox.lock().expect("no code panics while holding the queue lock")
     }
 
     fn machine(&self) -> MutexGuard<'_, Option<M>> {
-        self.machine.lock().expect("a panic of the machine ended the process")
+        self.machine.lock().expect("a panic in the state machine aborts the process")
     }
 }
 

@@ -1,80 +1,80 @@
-//! What waits for a machine, and who drives it: one lock over both.
+//! The combiner's input queues and its record of which thread is driving, kept under one lock.
 //!
-//! Because both are under one lock, no input can be forgotten: whoever stops driving has seen both
-//! queues empty in the same critical section in which it gives the machine up, and whoever pushes
-//! learns in the section of its push whether somebody drives. Exactly one drives at a time.
+//! The single lock ensures that no input is lost. A driver stops in the same critical section in
+//! which it finds both queues empty. A submitter learns whether there is a driver in the same
+//! critical section in which it pushes. At most one thread drives at a time.
 //!
 //! ```text
-//!            push                     budget spent, or over
-//!   Nobody ─────────► Guest ──────────────────────────────────► Owner
-//!     │ ▲ nothing left  │                                        ▲ │ nothing left
-//!     │ └───────────────┘                                        │ └─────► Nobody
-//!     └──────────────────────────────────────────────────────────┘
-//!        push_for_owner, the owner wakes
+//!          push                       budget spent, or stopped
+//!   Idle ─────────► Submitter ──────────────────────────────────► Owner
+//!    │ ▲ queues empty  │                                          ▲ │ queues empty
+//!    │ └───────────────┘                                          │ └─────► Idle
+//!    └────────────────────────────────────────────────────────────┘
+//!       push_for_owner, or the owner wakes up
 //! ```
 //!
-//! The owner is who sleeps when nothing is to do, until its `alarm`. It is woken when the machine
-//! is handed over to it, and when a guest leaves the machine with an earlier timeout than that.
+//! When there is no work, the owner thread sleeps until its `alarm`. It is woken when a submitter
+//! hands over the state machine, or leaves it with a timeout that is earlier than the alarm.
 
 use std::collections::VecDeque;
 
 use verdict_core::time::Timestamp;
 
-/// Who drives the machine.
+/// The thread that drives the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Driver {
-    /// The queues are empty, and the next who pushes drives.
+    /// The queues are empty, and the next submitter becomes the driver.
     Nobody,
-    /// Who pushed an input when nobody drove.
+    /// The thread that pushed an input while the state machine was idle.
     Guest,
-    /// The owner: it drives, or was told to and will.
+    /// The owner thread, which is driving or has been woken to do so.
     Owner,
 }
 
-/// What a push obliges to.
+/// The action that a submitter must take after a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// Whoever drives will see it.
+    /// Do nothing, because the current driver will handle the input.
     Seen,
-    /// Who pushed drives.
+    /// Drive the state machine.
     Drive,
-    /// The owner is to be woken.
+    /// Wake the owner.
     WakeOwner,
-    /// The machine is gone; the input was dropped.
+    /// Fail, because the combiner is closed and the input was dropped.
     Closed,
 }
 
-/// What leaving the machine obliges to.
+/// The action that a driver must take after it tries to stop driving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Left {
-    /// Nothing: somebody else drives, or there is nothing to do until the alarm.
+    /// Do nothing. There is no work until the alarm, unless another thread drives.
     Quietly,
-    /// The owner is to be woken.
+    /// Wake the owner.
     WakeOwner,
-    /// There is more to do: who wanted to leave still drives.
+    /// Keep driving, because more inputs have arrived.
     Not,
-    /// The machine's life is over, which the owner is to be told.
+    /// Notify the owner that the state machine has stopped.
     Over,
 }
 
-/// The queues before a machine: `U` goes before `E`.
+/// The input queues of a state machine. Urgent inputs `U` take priority over events `E`.
 pub(crate) struct Inbox<U, E> {
     urgent: VecDeque<U>,
     events: VecDeque<E>,
     driver: Driver,
-    /// Until when the owner sleeps at most; nothing if only a wake-up ends its sleep.
+    /// The time at which the owner wakes up. If `None`, it sleeps until it is notified.
     alarm: Option<Timestamp>,
     closed: bool,
 }
 
-/// One input.
+/// An input of either priority.
 pub(crate) enum Next<U, E> {
     Urgent(U),
     Event(E),
 }
 
 impl<U, E> Inbox<U, E> {
-    /// Empty, and the owner drives.
+    /// Creates empty queues with the owner as the driver.
     pub(crate) fn new() -> Self {
         Self {
             urgent: VecDeque::new(),
@@ -103,7 +103,8 @@ impl<U, E> Inbox<U, E> {
         }
     }
 
-    /// Queues an input that the owner is to drive, unless somebody drives already.
+    /// Queues an input. If the state machine is idle, makes the owner the driver instead of the
+    /// caller.
     pub(crate) fn push_for_owner(&mut self, input: Next<U, E>) -> Pushed {
         match self.push(input) {
             Pushed::Drive => {
@@ -114,13 +115,13 @@ impl<U, E> Inbox<U, E> {
         }
     }
 
-    /// The next input for who drives.
+    /// Dequeues the next input for the driver.
     pub(crate) fn next(&mut self) -> Option<Next<U, E>> {
         let urgent = self.urgent.pop_front().map(Next::Urgent);
         urgent.or_else(|| self.events.pop_front().map(Next::Event))
     }
 
-    /// Gives the machine up if nothing waits for it; `timeout` is when it wants its next tick.
+    /// Stops driving if the queues are empty. `timeout` is the time at which the next timer is due.
     pub(crate) fn leave(&mut self, timeout: Option<Timestamp>) -> Left {
         if self.is_waited_for() {
             return Left::Not;
@@ -128,7 +129,7 @@ impl<U, E> Inbox<U, E> {
         let was_owner = self.driver == Driver::Owner;
         self.driver = Driver::Nobody;
         if was_owner {
-            // It reads its alarm next.
+            // The owner reads the alarm next, so it needs no notification.
             self.alarm = timeout;
             return Left::Quietly;
         }
@@ -140,8 +141,8 @@ impl<U, E> Inbox<U, E> {
         Left::Quietly
     }
 
-    /// Gives the machine to the owner if anything waits for it; whether it did. `has_own` is
-    /// whether the machine has something to do beside what is queued.
+    /// Makes the owner the driver if there is more work, and returns whether it did. `has_own`
+    /// indicates that the state machine has internal inputs.
     pub(crate) fn hand_over(&mut self, has_own: bool) -> bool {
         let has_work = has_own || self.is_waited_for();
         if has_work {
@@ -150,12 +151,13 @@ impl<U, E> Inbox<U, E> {
         has_work
     }
 
-    /// Gives the machine, whose life is over, to the owner.
+    /// Makes the owner the driver of a state machine that has stopped.
     pub(crate) fn keep_for_owner(&mut self) {
         self.driver = Driver::Owner;
     }
 
-    /// Makes the owner the driver, unless a guest is: then that guest's leaving looks at the alarm.
+    /// Makes the owner the driver and returns true, unless a submitter is driving. In that case the
+    /// submitter updates the alarm when it leaves.
     pub(crate) fn enter(&mut self) -> bool {
         match self.driver {
             Driver::Nobody | Driver::Owner => {
@@ -166,17 +168,17 @@ impl<U, E> Inbox<U, E> {
         }
     }
 
-    /// Until when the owner may sleep.
+    /// Returns the time until which the owner may sleep.
     pub(crate) fn alarm(&self) -> Option<Timestamp> {
         self.alarm
     }
 
-    /// The alarm rang: the next who leaves is to set it anew.
+    /// Clears the alarm, so that the next driver to leave sets it again.
     pub(crate) fn rang(&mut self) {
         self.alarm = None;
     }
 
-    /// Refuses all further inputs; returns those that nobody will handle.
+    /// Rejects all further inputs and returns those that are still queued.
     pub(crate) fn close(&mut self) -> (VecDeque<U>, VecDeque<E>) {
         self.closed = true;
         (std::mem::take(&mut self.urgent), std::mem::take(&mut self.events))

@@ -1,4 +1,4 @@
-//! The protocol with a machine that only counts.
+//! Tests of the combiner with a state machine that records its inputs.
 
 use std::collections::VecDeque;
 use std::os::unix::process::ExitStatusExt;
@@ -12,26 +12,26 @@ use std::time::Duration;
 use super::*;
 
 const ABORTED: i32 = 6;
-/// Far more than anything here takes: an input that is not handled by then never will be.
+/// A generous timeout. An input that is not handled by then has been lost.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What a pusher sends: who it is, the how manieth it is, and where it waits.
+/// An event with its sender's index, a sequence number and a reply channel.
 struct Ping {
     from: usize,
     count: u32,
     pong: mpsc::Sender<u32>,
 }
 
-/// Urgent inputs are names; an urgent "over" ends it.
+/// A state machine whose urgent inputs are strings. The input "over" stops it.
 #[derive(Default)]
 struct Counter {
-    /// What it was given, in order.
+    /// The inputs handled so far, in order.
     log: Arc<Mutex<Vec<String>>>,
     own: VecDeque<&'static str>,
     timeout: Option<u64>,
     is_due: bool,
     is_over: bool,
-    /// Pushed from outside while the first input is handled.
+    /// The number of inputs to submit while the first input is being handled.
     meanwhile: Option<(Arc<Driven<Counter>>, u32)>,
     last: Vec<u32>,
     is_driven: Arc<AtomicBool>,
@@ -42,24 +42,32 @@ impl Machine for Counter {
     type Event = Ping;
 
     fn handle(&mut self, input: Next<&'static str, Ping>) {
-        assert!(!self.is_driven.swap(true, Ordering::SeqCst), "two drive at once");
+        assert!(
+            !self.is_driven.swap(true, Ordering::SeqCst),
+            "two threads are driving at the same time"
+        );
         match input {
-            Next::Urgent("panic") => panic!("a broken invariant"),
+            Next::Urgent("panic") => panic!("injected panic"),
             Next::Urgent(name) => {
                 self.is_over = name == "over";
                 self.note(name);
             }
             Next::Event(Ping { from, count, pong }) => {
                 self.last.resize(self.last.len().max(from + 1), 0);
-                assert_eq!(count, self.last[from] + 1, "in the order of its pusher, once each");
+                assert_eq!(
+                    count,
+                    self.last[from] + 1,
+                    "each sender's events arrive once and in order"
+                );
                 self.last[from] = count;
                 self.note(&format!("{from}:{count}"));
-                pong.send(count).unwrap_or(());
+                // Some tests do not wait for the reply.
+                let _ = pong.send(count);
             }
         }
         if let Some((node, count)) = self.meanwhile.take() {
             for _ in 0..count {
-                node.urge("meanwhile", 100).expect("it is open");
+                node.urge("meanwhile", 100).expect("combiner is open");
             }
         }
         self.is_driven.store(false, Ordering::SeqCst);
@@ -92,20 +100,20 @@ impl Machine for Counter {
 
 impl Counter {
     fn note(&self, what: &str) {
-        self.log.lock().expect("no test panics here").push(what.to_owned());
+        self.log.lock().expect("lock is not poisoned").push(what.to_owned());
     }
 }
 
 type Log = Arc<Mutex<Vec<String>>>;
 
-/// A machine that nobody drives.
+/// Returns a combiner with an idle state machine.
 fn at_rest(room: usize, change: impl FnOnce(&mut Counter, &Arc<Driven<Counter>>)) -> Idle {
     let node = Arc::new(Driven::new(room));
     let mut counter = Counter::default();
     let log = Arc::clone(&counter.log);
     change(&mut counter, &node);
     node.begin(counter);
-    assert!(!node.drive_as_owner(), "it lives");
+    assert!(!node.drive_as_owner(), "the state machine is running");
     Idle { node, log }
 }
 
@@ -116,10 +124,10 @@ struct Idle {
 
 impl Idle {
     fn log(&self) -> Vec<String> {
-        std::mem::take(&mut *self.log.lock().expect("no test panics here"))
+        std::mem::take(&mut *self.log.lock().expect("lock is not poisoned"))
     }
 
-    /// Whether the owner was woken since this was asked last.
+    /// Returns whether the owner was woken since the previous call.
     fn woke_owner(&self) -> bool {
         is_ready(self.node.woken())
     }
@@ -134,95 +142,95 @@ fn ping(from: usize, count: u32) -> Ping {
 }
 
 #[test]
-fn who_pushes_drives_when_nobody_does_and_wakes_nobody() {
+fn submitter_drives_idle_machine_without_waking_owner() {
     let idle = at_rest(1, |_, _| {});
     assert!(is_ready(idle.node.tell(ping(0, 1), 1)));
     assert_eq!(idle.log(), ["0:1"]);
-    assert!(!idle.woke_owner(), "a budget that just sufficed is no reason");
+    assert!(!idle.woke_owner(), "an exactly sufficient budget does not wake the owner");
 }
 
 #[test]
-fn what_is_pushed_while_somebody_drives_is_driven_by_that_one() {
+fn current_driver_handles_inputs_submitted_concurrently() {
     let idle = at_rest(1, |counter, node| counter.meanwhile = Some((Arc::clone(node), 3)));
-    idle.node.urge("first", 100).expect("it is open");
+    idle.node.urge("first", 100).expect("combiner is open");
     assert_eq!(idle.log(), ["first", "meanwhile", "meanwhile", "meanwhile"]);
     assert!(!idle.woke_owner());
 }
 
 #[test]
-fn a_spent_budget_gives_the_rest_to_the_owner_and_to_nobody_else() {
+fn owner_takes_over_when_budget_is_spent() {
     let idle = at_rest(9, |counter, node| counter.meanwhile = Some((Arc::clone(node), 2)));
-    idle.node.urge("first", 2).expect("it is open");
+    idle.node.urge("first", 2).expect("combiner is open");
     assert_eq!(idle.log(), ["first", "meanwhile"]);
     assert!(idle.woke_owner());
     assert!(is_ready(idle.node.tell(ping(0, 1), 100)));
-    assert_eq!(idle.log(), [""; 0], "the owner was told already");
-    assert!(!idle.woke_owner(), "and is not told twice");
+    assert_eq!(idle.log(), [""; 0], "the owner is already the driver");
+    assert!(!idle.woke_owner(), "the owner is woken only once");
     assert!(!idle.node.drive_as_owner());
     assert_eq!(idle.log(), ["meanwhile", "0:1"]);
     assert!(is_ready(idle.node.tell(ping(0, 2), 1)));
-    assert_eq!(idle.log(), ["0:2"], "and then it is anybody's again");
+    assert_eq!(idle.log(), ["0:2"], "submitters drive again after the owner leaves");
 }
 
 #[test]
-fn its_own_goes_first_then_what_is_urgent_and_a_due_tick_last() {
+fn priority_is_internal_then_urgent_then_event_then_tick() {
     let node = Driven::new(9);
     let counter = Counter { own: ["own"].into(), is_due: true, ..Counter::default() };
     let log = Arc::clone(&counter.log);
     assert!(is_ready(node.tell(ping(0, 1), 100)));
-    node.urge("urgent", 100).expect("it is open");
+    node.urge("urgent", 100).expect("combiner is open");
     node.begin(counter);
     assert!(!node.drive_as_owner());
-    assert_eq!(*log.lock().expect("nobody panicked"), ["own", "urgent", "0:1", "tick"]);
+    assert_eq!(*log.lock().expect("lock is not poisoned"), ["own", "urgent", "0:1", "tick"]);
 }
 
 #[test]
-fn the_owner_is_woken_for_an_earlier_timeout_only() {
+fn owner_is_woken_only_for_an_earlier_timeout() {
     let idle = at_rest(9, |counter, _| counter.timeout = Some(100));
     assert_eq!(idle.node.alarm(), Some(Timestamp(100)));
     let set = |timeout| {
-        idle.node.machine().as_mut().expect("it lives").timeout = timeout;
-        idle.node.urge("other timeout", 1).expect("it is open");
+        idle.node.machine().as_mut().expect("state machine is installed").timeout = timeout;
+        idle.node.urge("other timeout", 1).expect("combiner is open");
         idle.woke_owner()
     };
     assert!(!set(Some(100)));
-    assert!(!set(Some(200)), "it finds out when it wakes");
+    assert!(!set(Some(200)), "the owner reads a later timeout when it wakes up");
     assert!(!set(None));
     assert!(set(Some(50)));
     assert_eq!(idle.node.alarm(), Some(Timestamp(50)));
     idle.node.rang();
-    assert!(set(Some(300)), "it sleeps with no alarm");
+    assert!(set(Some(300)), "the owner has no alarm");
 }
 
 #[test]
-fn an_owner_whose_alarm_rings_while_a_guest_drives_is_told_the_next_one() {
+fn submitter_resets_alarm_that_expired_while_it_drove() {
     let mut inbox: Inbox<(), ()> = Inbox::new();
     assert_eq!(inbox.leave(Some(Timestamp(100))), Left::Quietly);
     assert_eq!(inbox.push(Next::Event(())), Pushed::Drive);
     inbox.rang();
-    assert!(!inbox.enter(), "a guest drives");
+    assert!(!inbox.enter(), "a submitter is driving");
     assert!(inbox.next().is_some());
     assert_eq!(inbox.leave(Some(Timestamp(100))), Left::WakeOwner);
     assert!(inbox.enter());
 }
 
 #[test]
-fn what_comes_in_the_moment_of_leaving_keeps_the_driver() {
+fn driver_keeps_driving_if_input_arrives_before_it_leaves() {
     let mut inbox: Inbox<(), ()> = Inbox::new();
     assert_eq!(inbox.leave(None), Left::Quietly);
     assert_eq!(inbox.push(Next::Event(())), Pushed::Drive);
     assert!(inbox.next().is_some());
-    assert!(inbox.next().is_none(), "it is about to leave");
+    assert!(inbox.next().is_none(), "the driver is about to leave");
     assert_eq!(inbox.push(Next::Event(())), Pushed::Seen);
     assert_eq!(inbox.leave(None), Left::Not);
     assert!(inbox.next().is_some());
     assert_eq!(inbox.leave(None), Left::Quietly);
     assert_eq!(inbox.push_for_owner(Next::Urgent(())), Pushed::WakeOwner);
-    assert_eq!(inbox.push(Next::Event(())), Pushed::Seen, "the owner is on its way");
+    assert_eq!(inbox.push(Next::Event(())), Pushed::Seen, "the owner is already being woken");
 }
 
 #[test]
-fn beyond_its_room_events_wait_until_one_is_taken() {
+fn submit_waits_while_event_queue_is_full() {
     let node = Driven::new(1);
     assert!(is_ready(node.tell(ping(0, 1), 100)));
     let mut second = pin!(node.tell(ping(0, 2), 100));
@@ -231,22 +239,22 @@ fn beyond_its_room_events_wait_until_one_is_taken() {
     let log = Arc::clone(&counter.log);
     node.begin(counter);
     assert!(!node.drive_as_owner());
-    assert_eq!(*log.lock().expect("nobody panicked"), ["0:1"]);
-    assert!(is_ready(second), "there is room again");
-    assert_eq!(*log.lock().expect("nobody panicked"), ["0:1", "0:2"]);
+    assert_eq!(*log.lock().expect("lock is not poisoned"), ["0:1"]);
+    assert!(is_ready(second), "the queue has capacity again");
+    assert_eq!(*log.lock().expect("lock is not poisoned"), ["0:1", "0:2"]);
 }
 
 #[test]
-fn the_end_is_the_owners_and_what_waits_goes_with_it() {
+fn owner_closes_stopped_machine_and_drops_queued_inputs() {
     let idle = at_rest(1, |counter, node| counter.meanwhile = Some((Arc::clone(node), 1)));
-    idle.node.urge("over", 100).expect("it is open");
-    assert_eq!(idle.log(), ["over"], "nothing is given to it any more");
+    idle.node.urge("over", 100).expect("combiner is open");
+    assert_eq!(idle.log(), ["over"], "a stopped state machine receives no inputs");
     assert!(idle.woke_owner());
     let (pong, gone) = mpsc::channel();
     assert!(is_ready(idle.node.tell(Ping { from: 0, count: 1, pong }, 100)));
     let mut waits = pin!(idle.node.tell(ping(0, 2), 100));
     assert!(!is_ready(waits.as_mut()));
-    assert!(idle.node.drive_as_owner(), "it is over");
+    assert!(idle.node.drive_as_owner(), "the state machine has stopped");
     idle.node.close();
     assert_eq!(gone.try_recv(), Err(mpsc::TryRecvError::Disconnected));
     assert!(is_ready(waits));
@@ -254,10 +262,10 @@ fn the_end_is_the_owners_and_what_waits_goes_with_it() {
     assert_eq!(idle.log(), [""; 0]);
 }
 
-/// Many push at once and wait for each answer, so that drivers leave and enter all the time; none
-/// may be forgotten, handled twice, or overtaken, with any budget.
+/// Several threads submit events and wait for the replies, so the driver changes constantly. No
+/// event may be lost, duplicated or reordered, with any budget.
 #[test]
-fn under_many_threads_each_input_is_handled_once_and_in_order() {
+fn concurrent_inputs_are_handled_once_and_in_order() {
     const PUSHERS: usize = 4;
     const PINGS: u32 = 20_000;
     for (budget, window) in [(1, 1), (3, 4), (32, 16)] {
@@ -266,14 +274,14 @@ fn under_many_threads_each_input_is_handled_once_and_in_order() {
             let node = Arc::clone(&node);
             std::thread::spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().build();
-                runtime.expect("a runtime").block_on(async {
+                runtime.expect("build a runtime").block_on(async {
                     node.begin(Counter::default());
                     while !node.drive_as_owner() {
                         node.woken().await;
                     }
                     let last = node.machine().as_ref().map(|counter| counter.last.clone());
                     node.close();
-                    last.expect("the owner closes it")
+                    last.expect("only the owner closes the combiner")
                 })
             })
         };
@@ -284,44 +292,48 @@ fn under_many_threads_each_input_is_handled_once_and_in_order() {
             })
             .collect();
         for pusher in pushers {
-            pusher.join().expect("every ping is answered");
+            pusher.join().expect("every ping gets a reply");
         }
-        node.urge_owner("over").expect("it is open");
-        assert_eq!(owner.join().expect("the owner"), [PINGS; PUSHERS]);
+        node.urge_owner("over").expect("combiner is open");
+        assert_eq!(owner.join().expect("the owner thread does not panic"), [PINGS; PUSHERS]);
     }
 }
 
-/// Sends pings, at most `window` of them unanswered.
+/// Sends pings, with at most `window` in flight.
 fn push_and_wait(node: &Driven<Counter>, from: usize, pings: u32, window: u32, budget: u32) {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("build a runtime");
     let (pong, pongs) = mpsc::channel();
     for count in 1..=pings + window {
         if count > window {
-            assert_eq!(pongs.recv_timeout(PATIENCE), Ok(count - window), "none is lost");
+            assert_eq!(pongs.recv_timeout(PATIENCE), Ok(count - window), "no ping is lost");
         }
         if count <= pings {
             let ping = Ping { from, count, pong: pong.clone() };
-            runtime.block_on(node.tell(ping, budget)).expect("it is open");
+            runtime.block_on(node.tell(ping, budget)).expect("combiner is open");
         }
     }
 }
 
 #[test]
-#[ignore = "ends its process; run by the test below in one of its own"]
-fn a_guest_whose_machine_panics() {
+#[ignore = "aborts its process; the next test runs it in a subprocess"]
+fn machine_panics_while_submitter_drives() {
     let idle = at_rest(1, |_, _| {});
-    // As tokio does with a task.
+    // Catch the panic, as tokio does for a task.
     let panicked = std::panic::catch_unwind(|| idle.node.urge("panic", 1));
-    assert!(panicked.is_err(), "unreachable: the process is gone");
+    assert!(panicked.is_err(), "unreachable: the process has aborted");
 }
 
 #[test]
-fn a_panic_under_a_guest_ends_the_process() {
-    let status = Command::new(std::env::current_exe().expect("this program"))
-        .args(["--ignored", "--exact", "driven::tests::a_guest_whose_machine_panics"])
+fn panic_while_submitter_drives_aborts_the_process() {
+    let status = Command::new(std::env::current_exe().expect("path of the test binary"))
+        .args([
+            "--ignored",
+            "--exact",
+            "dispatch::combiner::tests::machine_panics_while_submitter_drives",
+        ])
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status()
-        .expect("it runs");
+        .expect("run the test binary");
     assert_eq!(status.signal(), Some(ABORTED), "{status}");
 }

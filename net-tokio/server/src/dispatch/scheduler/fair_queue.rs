@@ -1,12 +1,12 @@
-//! What waits in front of the node: each connection's in its order, the connections in turn.
+//! A queue that is FIFO within each connection and round-robin across connections.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use verdict_core::io::ConnId;
 
-/// Things that wait, with their bytes.
+/// Queued items with their sizes in bytes.
 pub(super) struct Line<T> {
-    /// None of them is empty.
+    /// Contains no empty queues.
     by_conn: BTreeMap<ConnId, VecDeque<(u64, T)>>,
     turns: VecDeque<ConnId>,
 }
@@ -27,7 +27,7 @@ impl<T> Line<T> {
         self.by_conn.entry(conn).or_default().push_back((bytes, thing));
     }
 
-    /// The bytes of what [`Self::pop`] gives next.
+    /// Returns the size of the item that [`Self::pop`] returns next.
     pub(super) fn next_bytes(&self) -> Option<u64> {
         Some(self.by_conn.get(self.turns.front()?)?.front()?.0)
     }
@@ -38,14 +38,14 @@ impl<T> Line<T> {
         let (_, thing) = waiting.pop_front()?;
         match waiting.front() {
             None => drop(self.by_conn.remove(&conn)),
-            // It only waited to stay in order.
+            // The next item was queued only to preserve ordering, so it follows immediately.
             Some((0, _)) => self.turns.push_front(conn),
             Some(_) => self.turns.push_back(conn),
         }
         Some(thing)
     }
 
-    /// Takes out all of one connection, or of every one.
+    /// Removes all items of `conn`, or of all connections.
     pub(super) fn take(&mut self, conn: Option<ConnId>) -> Vec<T> {
         let conns = conn.map_or(ConnId(0)..=ConnId(u64::MAX), |conn| conn..=conn);
         let taken = self.by_conn.extract_if(conns, |_, _| true).flat_map(|(_, waiting)| waiting);

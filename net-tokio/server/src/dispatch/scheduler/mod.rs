@@ -1,15 +1,17 @@
-//! Who goes first: small requests pass large ones in front of the node.
+//! The request scheduler, which lets small requests overtake large Produce requests.
 //!
-//! Turns are persisted in the order in which the node takes requests, so whoever comes behind ten large
-//! batches waits for all of them. Large Produce requests therefore wait here, which to the node is a
-//! slower network. Each write of the journal takes a [portion] of them along.
+//! Turns are persisted in the order in which the node receives requests, so a request behind ten
+//! large batches waits for all of them. Large Produce requests are therefore queued here, which the
+//! node cannot distinguish from a slower network. Each journal write includes large requests up to
+//! the write budget (see `write_budget`).
 //!
 //! Rules:
-//! * What one connection sends stays in order. Nothing waits here beyond the connection's end, whose
-//!   budget is what bounds the memory.
-//! * While small requests come, a portion is chosen when the write before it ends, and left out if one
-//!   of them waits then, as far as [courtesy] goes.
-//! * Large requests wait for the storage or for a timer, and never for another request's answer.
+//! * The requests of one connection stay in order. A connection's queue is flushed when it closes,
+//!   so the connections' memory pool bounds the memory used here.
+//! * While small requests are arriving, large requests are admitted only when the previous write
+//!   completes. If a small request is pending at that time, they skip the next write, as long as
+//!   they have credits (see `yield_credits`).
+//! * Large requests wait for storage or for a timer, never for the response to another request.
 
 mod fair_queue;
 mod size_class;
@@ -32,37 +34,38 @@ use self::write_budget::Portion;
 use self::yield_credits::Courtesy;
 use crate::storage::{Lights, WIDE_PIECE_BYTES, Wish};
 
-/// Portions of a write while no small request is expected.
+/// The multiple of the write budget that one write may include while no small request is expected.
 const PORTIONS_ALONE: u64 = 8;
-/// Time between large requests while the storage is behind. They do not stop: small ones may be what
-/// keeps it behind.
+/// The interval between large requests while storage is lagging. They are not stopped completely,
+/// because small requests may be the cause of the lag.
 const SLOWED_MS: u64 = 20;
 
-/// A moment of the node.
+/// A snapshot of the node's load.
 #[derive(Clone, Copy)]
 pub(crate) struct Moment {
     pub(crate) now: Timestamp,
     pub(crate) load: Load,
-    /// Whether it has a small request that is not answered.
+    /// Whether a small request is pending.
     pub(crate) small_waits: bool,
 }
 
-/// What waits in front of a node, and when it may go.
+/// Queues large requests in front of the node and decides when to admit them.
 pub(crate) struct Traffic<T> {
     line: Line<T>,
     portion: Portion,
     courtesy: Courtesy,
     lights: Arc<Lights>,
     is_small_first: bool,
-    /// Whether answers wait for the disk.
+    /// Whether responses wait for an fsync.
     is_synced: bool,
     processors: u64,
-    /// Bytes that were let in for the next write.
+    /// The bytes of large requests admitted for the next write.
     taken_bytes: u64,
-    /// And since a write last ended.
+    /// The bytes of large requests admitted since the last write completed.
     unpaid_bytes: u64,
     taken_at: Timestamp,
-    /// The write under way has ended, and the next one takes a portion along.
+    /// True from the completion of a write until the next write starts, if the next may include
+    /// large requests.
     is_boarding: bool,
     look_at: Option<Timestamp>,
 }
@@ -89,7 +92,8 @@ impl<T> Traffic<T> {
         }
     }
 
-    /// Something comes from a connection. Returns it if it need not wait for [`Self::next`].
+    /// Accepts an item from a connection. Returns the item if it can go to the node immediately,
+    /// and otherwise queues it for [`Self::next`].
     pub(crate) fn arrive(
         &mut self,
         now: Timestamp,
@@ -110,7 +114,7 @@ impl<T> Traffic<T> {
         None
     }
 
-    /// What may go to the node now.
+    /// Returns the next queued item that may go to the node now.
     pub(crate) fn next(&mut self, Moment { now, load, small_waits }: Moment) -> Option<T> {
         let next_bytes = self.line.next_bytes();
         if !small_waits {
@@ -130,17 +134,18 @@ impl<T> Traffic<T> {
         self.line.pop()
     }
 
-    /// Until when no large request goes, unless things change.
+    /// Returns the time until which large requests are paused, unless the load changes.
     fn pause(&self, now: Timestamp, load: Load) -> Option<Timestamp> {
-        // Alone, and promised the page cache only, a writer may have all of that.
+        // Without fsync and without small requests, a producer may fill the page cache regardless
+        // of the disk.
         let minds_disk = self.is_synced || self.courtesy.expects_small(now);
         let slowed_until = self.taken_at.after_ms(SLOWED_MS);
         let is_slowed = load.is_crowded || (minds_disk && self.lights.is_behind());
-        // No input tells when the disk has caught up.
+        // No input signals that the disk has caught up, so poll every millisecond.
         self.courtesy.pause(now).or((is_slowed && now < slowed_until).then(|| now.after_ms(1)))
     }
 
-    /// Whether a large request goes along with the next write.
+    /// Returns whether a large request of this size fits into the next write.
     fn fits(&self, now: Timestamp, load: Load, bytes: u64) -> bool {
         let portion_bytes = match self.courtesy.expects_small(now) {
             _ if !load.is_writing => return true,
@@ -152,24 +157,25 @@ impl<T> Traffic<T> {
             && load.waiting_room_bytes.is_none_or(|room| bytes <= room)
     }
 
-    /// All that waits of one connection, or of every one, whatever the load.
+    /// Dequeues all items of `conn`, or of all connections, regardless of the load.
     pub(crate) fn release(&mut self, conn: Option<ConnId>) -> Vec<T> {
         self.line.take(conn)
     }
 
-    /// When [`Self::next`] is to be asked, if no input comes before.
+    /// Returns when to call [`Self::next`] again if no input arrives before then.
     pub(crate) const fn next_timeout(&self) -> Option<Timestamp> {
         self.look_at
     }
 
-    /// The node writes so many bytes for its turns.
+    /// Records that the node has started a journal write of this size.
     pub(crate) fn writes(&mut self, now: Timestamp, bytes: u64) {
         self.portion.writes(now, bytes);
     }
 
-    /// A write of the journal has ended, and the node is about to learn of it.
+    /// Records that a journal write has completed. Called before the node receives the result.
     pub(crate) fn written(&mut self, now: Timestamp, small_waits: bool) {
-        // Many small requests make a large write too, for which the large ones owe nothing.
+        // Many small requests can also add up to a large write, which must not count against large
+        // requests.
         if let Some(began) = self.portion.written(now).filter(|_| self.unpaid_bytes > 0) {
             let bytes = std::mem::take(&mut self.unpaid_bytes);
             self.courtesy.earn(1);
@@ -181,12 +187,12 @@ impl<T> Traffic<T> {
         self.is_boarding = !(is_in_the_way && self.courtesy.pass(now));
     }
 
-    /// The next write has all that goes along.
+    /// Ends the admission of large requests for the next write.
     pub(crate) const fn departed(&mut self) {
         (self.is_boarding, self.taken_bytes) = (false, 0);
     }
 
-    /// Tells the disk what is wanted of it.
+    /// Publishes the current write-back policy to the storage layer.
     pub(crate) fn show(&self, Moment { now, load, small_waits }: Moment) {
         let is_gentle = self.courtesy.expects_small(now);
         let is_felt = is_gentle && self.is_synced;

@@ -1,22 +1,23 @@
-//! Which requests give way, and which are given way.
+//! Classifies requests for the scheduler: large requests yield to small ones.
 
 use verdict_core::wire::Request;
 
-/// Bytes from which a request is large.
+/// The minimum size of a large request, in bytes.
 pub(super) const LARGE_BYTES: u64 = 64 << 10;
-/// Requests of a connection after a large one that do not count as small.
+/// The number of requests after a large one, on the same connection, that are not classified as
+/// small.
 const HEAVY_REQUESTS: u8 = 8;
 
-/// What a request is to the traffic.
+/// The scheduling class of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Weight {
-    /// It waits for a write of few bytes.
+    /// A request that waits for a small write.
     Small,
-    /// The same, in a transaction whose next step may follow at once.
+    /// A small request in a transaction, whose next request may follow immediately.
     Step,
-    /// A Produce of so many bytes.
+    /// A large Produce request and its size in bytes.
     Large(u64),
-    /// It neither gives way nor is given way.
+    /// A request that neither yields nor has priority.
     Other,
 }
 
@@ -26,8 +27,8 @@ impl Weight {
     }
 }
 
-/// Weighs the requests of one connection. A writer of large batches is not slowed down for the sake of
-/// its own commits and leftovers.
+/// Classifies the requests of one connection. A producer of large batches is not slowed down in
+/// favour of its own commits and occasional small batches.
 #[derive(Default)]
 pub(crate) struct Scales {
     heavy_for: u8,

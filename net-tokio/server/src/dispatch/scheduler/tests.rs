@@ -1,4 +1,5 @@
-//! The traffic in front of a journal that is played: a write takes a fixed time and some for each byte.
+//! Tests of the scheduler with a simulated journal, in which a write takes a fixed time plus a time
+//! per byte.
 
 use proptest::prelude::*;
 use verdict_core::wire::{ProduceRequest, Request};
@@ -7,13 +8,13 @@ use super::*;
 
 const LARGE: Weight = Weight::Large(256 << 10);
 
-/// A request: its connection, its number and its weight.
+/// A request: its connection, sequence number and size class.
 type Sent = (u64, usize, Weight);
 
 struct Road {
     traffic: Traffic<Sent>,
     now: Timestamp,
-    /// What any write takes; 512 bytes take a microsecond more.
+    /// The fixed time of a write. Every 512 bytes add a microsecond.
     write_us: u64,
     load: Load,
     sent: usize,
@@ -42,7 +43,8 @@ impl Road {
         }
     }
 
-    /// Small requests are expected, one large request is being written, and so many wait.
+    /// Returns a harness in which small requests are expected, one large request is being written,
+    /// and `waiting` more are queued.
     fn busy(settings: &[(&str, &str)], waiting: usize) -> Self {
         let mut road = Self::new(settings);
         road.send(2, Weight::Small);
@@ -75,7 +77,7 @@ impl Road {
         }
     }
 
-    /// What the next write held that ends; nothing if none is to come.
+    /// Completes the next write and returns its requests. Returns an empty list if no write starts.
     fn end_write(&mut self) -> Vec<Sent> {
         if let Some(at) = self.traffic.next_timeout().filter(|_| self.writing.is_empty()) {
             self.now = at;
@@ -99,7 +101,7 @@ impl Road {
 }
 
 #[test]
-fn a_small_request_waits_for_the_write_under_way_and_for_no_other_large_one() {
+fn small_request_waits_only_for_the_write_in_flight() {
     let mut road = Road::busy(&[], 9);
     road.send(2, Weight::Small);
     assert_eq!(
@@ -109,7 +111,7 @@ fn a_small_request_waits_for_the_write_under_way_and_for_no_other_large_one() {
 }
 
 #[test]
-fn large_requests_share_a_write_when_no_small_one_has_come_for_a_second() {
+fn large_requests_share_a_write_without_recent_small_requests() {
     let mut road = Road::busy(&[], 6);
     road.now = road.now.after_ms(1_000);
     road.end_write();
@@ -117,7 +119,7 @@ fn large_requests_share_a_write_when_no_small_one_has_come_for_a_second() {
 }
 
 #[test]
-fn nobody_is_passed_where_that_is_turned_off() {
+fn requests_keep_their_order_when_small_first_is_disabled() {
     let mut road = Road::busy(&[("verdict.small.first", "false")], 2);
     road.send(2, Weight::Small);
     road.end_write();
@@ -125,7 +127,7 @@ fn nobody_is_passed_where_that_is_turned_off() {
 }
 
 #[test]
-fn small_requests_without_end_leave_two_writes_in_three_to_the_large_ones() {
+fn large_requests_get_two_thirds_of_writes_under_contention() {
     let mut road = Road::busy(&[], 1_000);
     let with_large = (0..600).filter(|_| {
         road.send(2, Weight::Small);
@@ -135,14 +137,14 @@ fn small_requests_without_end_leave_two_writes_in_three_to_the_large_ones() {
 }
 
 #[test]
-fn writers_of_large_batches_take_turns() {
+fn large_requests_are_admitted_round_robin_by_connection() {
     let mut road = Road::busy(&[], 5);
     road.send(3, LARGE);
     assert_eq!([(); 4].map(|()| road.end_write()[0].0), [1, 1, 3, 1]);
 }
 
 #[test]
-fn the_commit_that_follows_its_records_finds_the_journal_free() {
+fn journal_stays_idle_for_the_next_transaction_step() {
     let mut road = Road::busy(&[], 9);
     road.send(2, Weight::Step);
     assert_eq!([road.weights(), road.weights()], [[LARGE], [Weight::Step]]);
@@ -152,17 +154,17 @@ fn the_commit_that_follows_its_records_finds_the_journal_free() {
 }
 
 #[test]
-fn a_disk_that_is_far_away_gets_larger_portions() {
+fn write_budget_grows_on_high_latency_disk() {
     let mut road = Road { write_us: 2_000, ..Road::new(&[]) };
     road.send(2, Weight::Small);
     (0..1_000).for_each(|_| road.send(1, LARGE));
     let sizes: Vec<usize> = (0..60).map(|_| road.end_write().len()).collect();
-    // In twice 2 ms it takes 2 MB.
+    // The disk writes 2 MB in twice its latency of 2 ms.
     assert_eq!((sizes[1], sizes[59]), (1, 7));
 }
 
 #[test]
-fn without_syncs_large_requests_leave_time_on_the_processors() {
+fn large_requests_are_cpu_throttled_without_fsync() {
     let took_ms = |durability| {
         let mut road = Road::busy(&[("verdict.durability", durability)], 99);
         let began = road.now;
@@ -173,7 +175,7 @@ fn without_syncs_large_requests_leave_time_on_the_processors() {
 }
 
 #[test]
-fn a_full_journal_gets_small_requests_only() {
+fn full_journal_admits_only_small_requests() {
     let mut road = Road::new(&[]);
     road.load.is_full = true;
     road.send(1, LARGE);
@@ -182,7 +184,7 @@ fn a_full_journal_gets_small_requests_only() {
 }
 
 #[test]
-fn a_disk_that_is_behind_is_looked_at_until_it_has_caught_up() {
+fn lagging_disk_is_polled_until_it_catches_up() {
     let mut road = Road::busy(&[], 0);
     road.end_write();
     road.traffic.lights.set_behind(true);
@@ -193,16 +195,16 @@ fn a_disk_that_is_behind_is_looked_at_until_it_has_caught_up() {
 }
 
 #[test]
-fn a_storage_that_stays_crowded_slows_large_requests_down_and_does_not_stop_them() {
+fn memory_pressure_throttles_large_requests_without_stopping_them() {
     let mut road = Road::busy(&[], 99);
     road.load.is_crowded = true;
-    // Each look takes a millisecond.
+    // Each poll advances the time by a millisecond.
     let written: usize = (0..100).map(|_| road.end_write().len()).sum();
     assert!((4..=6).contains(&written), "{written}");
 }
 
 #[test]
-fn no_more_goes_to_the_journal_than_may_wait_there() {
+fn admission_respects_the_journal_queue_capacity() {
     let mut road = Road::new(&[]);
     road.load.waiting_room_bytes = Some(1_000);
     (0..3).for_each(|_| road.send(1, LARGE));
@@ -210,7 +212,7 @@ fn no_more_goes_to_the_journal_than_may_wait_there() {
 }
 
 #[test]
-fn small_requests_behind_a_large_one_go_with_it() {
+fn requests_queued_behind_a_large_one_share_its_write() {
     let mut road = Road::busy(&[], 0);
     for (conn, weight) in [(3, LARGE), (1, LARGE), (3, Weight::Other), (3, Weight::Other)] {
         road.send(conn, weight);
@@ -220,7 +222,7 @@ fn small_requests_behind_a_large_one_go_with_it() {
 }
 
 #[test]
-fn a_connection_that_ends_leaves_nothing_waiting() {
+fn closing_a_connection_releases_its_queued_requests() {
     let mut road = Road::busy(&[], 2);
     road.send(3, LARGE);
     assert_eq!(road.traffic.release(Some(ConnId(1))), [(1, 3, LARGE), (1, 4, LARGE)]);
@@ -229,7 +231,7 @@ fn a_connection_that_ends_leaves_nothing_waiting() {
 }
 
 #[test]
-fn the_leftovers_of_a_writer_of_large_batches_are_not_given_way() {
+fn small_batch_after_a_large_one_gets_no_priority() {
     let produce =
         ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 0, topics: vec![] };
     let (produce, mut scales) = (Request::Produce(produce), Scales::default());
@@ -240,7 +242,7 @@ fn the_leftovers_of_a_writer_of_large_batches_are_not_given_way() {
 
 proptest! {
     #[test]
-    fn everything_is_written_once_and_in_the_order_of_its_connection(
+    fn every_request_is_written_once_in_connection_order(
         durability in prop::sample::select(&["fsync", "os"][..]),
         steps in prop::collection::vec((0..4_u64, 0..6_usize), 0..200),
     ) {

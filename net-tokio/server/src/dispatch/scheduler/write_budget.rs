@@ -1,25 +1,27 @@
-//! How many bytes may hold up a small request, by how long the journal's writes take on this disk.
+//! Estimates how many bytes of large requests one journal write may include, from the measured
+//! write latency.
 //!
-//! A write has a price of its own, which a small one shows, and one for its bytes. A portion's bytes
-//! cost twice the first: a disk that is far away gets large portions and loses little by them. Both
-//! figures move in small steps, so that one slow write changes little.
+//! A write has a fixed cost, which is measured on small writes, and a cost per byte. The budget is
+//! the number of bytes that take twice the fixed cost. A disk with high latency therefore gets a
+//! large budget, which adds little relative delay. Both estimates change in small steps, so that
+//! one slow write has little effect.
 
 use verdict_core::time::Timestamp;
 
 use super::size_class::LARGE_BYTES;
 
-/// The bounds of a portion.
+/// The bounds of the budget.
 const BYTES_MIN: u64 = 256 << 10;
 pub(super) const BYTES_MAX: u64 = 8 << 20;
-/// What its bytes may take however fast a small write is.
+/// The time that the budget's bytes may always take, even if small writes are very fast.
 const TIME_MIN_US: u64 = 300;
 
-/// The size of a portion, and what it is learned from.
+/// The write budget and the measurements from which it is derived.
 pub(super) struct Portion {
     bytes: u64,
-    /// What a small write takes when nothing is in its way.
+    /// The estimated latency of an uncontended small write.
     small_us: Option<u64>,
-    /// The write under way: when it began, and its bytes.
+    /// The start time and size of the write in flight.
     write: Option<(Timestamp, u64)>,
 }
 
@@ -32,12 +34,12 @@ impl Portion {
         self.bytes
     }
 
-    /// A write begins, or gets one more part.
+    /// Records the start of a write, or an additional part of the write in flight.
     pub(super) fn writes(&mut self, now: Timestamp, bytes: u64) {
         self.write.get_or_insert((now, 0)).1 += bytes;
     }
 
-    /// It has ended; when it began.
+    /// Records the completion of the write in flight and returns its start time.
     pub(super) fn written(&mut self, now: Timestamp) -> Option<Timestamp> {
         let (began, bytes) = self.write.take()?;
         let took_us = now.0.saturating_sub(began.0);

@@ -1,41 +1,43 @@
-//! When large requests stand back for small ones, and how much of that can be asked of them.
+//! Limits how often large requests yield to small ones.
 //!
-//! Each portion that is written earns a point, and standing back costs points. So small requests that
-//! come without end cannot shut the large ones out.
+//! Each write that includes large requests earns a credit, and yielding costs credits. A constant
+//! stream of small requests therefore cannot starve large ones.
 
 use verdict_core::time::Timestamp;
 
 use super::size_class::Weight;
 
-/// For so long after a small request more of them are expected.
+/// The time after a small request during which more are expected.
 const EXPECTED_MS: u64 = 1_000;
 
 const POINTS_MAX: u32 = 24;
-/// The price of a write without a portion.
+/// The cost of one write that excludes large requests.
 const PASS_POINTS: u32 = 2;
-/// How long the next step of a transaction is waited for.
+/// The time to wait for the next request of a transaction.
 const LINGER_US: u64 = 500;
-/// What that costs more than a pass if none comes: the disk was idle meanwhile.
+/// The additional cost of lingering if no request arrives, because the disk was idle in the
+/// meantime.
 const IN_VAIN_POINTS: u32 = 6;
-/// Below this, points are kept for passes.
+/// The minimum balance for lingering. Credits below it are reserved for skipping writes.
 const LINGER_POINTS_MIN: u32 = 16;
 
-/// How much of the processors large requests may take where no disk slows them down.
+/// The share of the CPUs that large requests may use when no fsync slows them down.
 const PROCESSOR_PERCENT: u64 = 40;
-/// What a processor receives, checks and writes back in a microsecond, roughly.
+/// The approximate number of bytes that one CPU receives, validates and writes back per
+/// microsecond.
 const BYTES_PER_US: u64 = 600;
-/// A write that took longer than this was waiting, not working.
+/// The maximum duration of a write that counts as CPU time. The rest was spent waiting.
 const WORK_MAX_US: u64 = 2_000;
-/// The longest rest, also after requests that were refused and wrote nothing.
+/// The maximum throttle time. It also applies after rejected requests that wrote nothing.
 const REST_MAX_MS: u64 = 10;
-/// How late a timer may ring; so much is made up for.
+/// The maximum timer delay that the throttle compensates for.
 const TIMER_US: u64 = 1_000;
 
-/// What large requests owe to small ones.
+/// The credit balance of large requests and the times until which they yield.
 pub(super) struct Courtesy {
     points: u32,
     expects_until: Timestamp,
-    /// The last small request was a step of a transaction.
+    /// Whether the last small request was a step of a transaction.
     was_step: bool,
     lingers_until: Timestamp,
     rests_until: Timestamp,
@@ -69,14 +71,16 @@ impl Courtesy {
         self.points = POINTS_MAX.min(self.points + points);
     }
 
-    /// Pays for a write without a portion, if it can.
+    /// Spends credits to exclude large requests from the next write. Returns false if there are too
+    /// few or no small request is expected.
     pub(super) fn pass(&mut self, now: Timestamp) -> bool {
         let can = self.expects_small(now) && self.points >= PASS_POINTS;
         self.points -= if can { PASS_POINTS } else { 0 };
         can
     }
 
-    /// No small request waits. If one may follow, and a large one would be in its way, it lingers.
+    /// Called when no small request is pending. Starts lingering if a transaction's next request
+    /// may follow and a large request would delay it.
     pub(super) fn all_answered(&mut self, now: Timestamp, large_waits: bool) {
         if std::mem::take(&mut self.was_step) && large_waits && self.points >= LINGER_POINTS_MIN {
             self.points -= PASS_POINTS + IN_VAIN_POINTS;
@@ -88,8 +92,9 @@ impl Courtesy {
         now < self.lingers_until
     }
 
-    /// A portion went into the page cache. On busy processors a small request waits for the system's
-    /// scheduler, milliseconds at each step, so the next portion leaves them some time.
+    /// Throttles large requests after a write to the page cache. On busy CPUs a small request waits
+    /// milliseconds for the OS scheduler at each step, so large requests must leave some CPU time
+    /// unused.
     pub(super) fn rest(&mut self, began: Timestamp, now: Timestamp, bytes: u64, processors: u64) {
         if self.expects_small(now) {
             let work_us = WORK_MAX_US.min(now.0.saturating_sub(began.0)) + bytes / BYTES_PER_US;
@@ -99,7 +104,7 @@ impl Courtesy {
         }
     }
 
-    /// Until when large requests stand back even if nothing is written.
+    /// Returns the time until which large requests are paused, even if the journal is idle.
     pub(super) fn pause(&self, now: Timestamp) -> Option<Timestamp> {
         Some(self.lingers_until.max(self.rests_until)).filter(|until| now < *until)
     }

@@ -1,7 +1,7 @@
-//! Logins by SASL: what goes before requests where clients have to say who they are, and how they do so
-//! again while they are served (KIP-368).
+//! SASL authentication of a connection, and re-authentication (KIP-368).
 //!
-//! The order, and which mistakes are answered, are those of Apache Kafka's `SaslServerAuthenticator`.
+//! The order of the steps, and which errors get a response, follow Apache Kafka's
+//! `SaslServerAuthenticator`.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -27,31 +27,33 @@ use crate::lifecycle::{Phase, reached};
 use crate::network::memory_pool::Drawn;
 use crate::network::response_send::Outgoing;
 
-/// Numbers of the requests that may go before a login.
+/// The API keys that are allowed before authentication.
 const SASL_HANDSHAKE: i16 = 17;
 const API_VERSIONS: i16 = 18;
 
-/// Time between two logins of a connection at least.
+/// The minimum interval between two re-authentications of a connection.
 const RENEWAL_REST: Duration = Duration::from_secs(1);
 
-/// What holds of a client that has logged in.
+/// The SASL session of an authenticated client.
 pub(super) struct Login {
     principal: Principal,
     mechanism: &'static str,
-    /// From when on no request is served; `None` for never.
+    /// The time at which the session expires. `None` if it never does.
     ends: Option<Instant>,
-    /// When it last began to log in again.
+    /// The time at which the last re-authentication started.
     renewed: Option<Instant>,
 }
 
 impl Login {
-    /// Whether a handshake begins a new login. Otherwise it is a request like others, and a wrong one.
+    /// Returns whether a SaslHandshake request starts a re-authentication. Otherwise it goes to the
+    /// node, which rejects it.
     fn may_be_renewed(&self, now: Instant) -> bool {
         self.ends.is_some() && self.renewed.is_none_or(|last| now - last >= RENEWAL_REST)
     }
 }
 
-/// How a client wants its answer: in a message of this version and number, or the bare token.
+/// The version and correlation id of the SaslAuthenticate request, or `None` if the client sends
+/// raw tokens.
 type Wrapping = Option<(i16, i32)>;
 
 fn refuse<T>(reason: impl Into<Cow<'static, str>>) -> Result<T, End> {
@@ -59,13 +61,13 @@ fn refuse<T>(reason: impl Into<Cow<'static, str>>) -> Result<T, End> {
 }
 
 impl<'s> Connection<'s> {
-    /// Returns as soon as a client may be served.
+    /// Authenticates the client, if the listener uses SASL.
     pub(super) async fn log_in(&mut self) -> Result<(), End> {
         let gate = self.gate;
         let Some(sasl) = &gate.guard.sasl else { return Ok(()) };
         self.frames.limit(sasl.receive_bytes_max);
         let Ok(login) = timeout(self.shared.login_time(), self.first_login(sasl)).await else {
-            return refuse("it took too long");
+            return refuse("the client did not complete authentication in time");
         };
         self.frames.limit(self.shared.limits.max_request_bytes as usize);
         self.login = Some(login?);
@@ -76,14 +78,14 @@ impl<'s> Connection<'s> {
         let mut knows_versions = false;
         loop {
             let (frame, _drawn) = self.next_of_login(None).await?;
-            // Others are not even read.
+            // Other request types are rejected without being decoded.
             let is_fit = match frame.first_chunk().map(|key| i16::from_be_bytes(*key)) {
                 Some(API_VERSIONS) => !knows_versions,
                 Some(SASL_HANDSHAKE) => true,
                 _ => false,
             };
             if !is_fit {
-                return refuse("it began with another request");
+                return refuse("unexpected request before the SASL handshake");
             }
             let decoded = wire::decode_request(frame, &self.shared.limits)?;
             self.last = Some(decoded.header.clone());
@@ -94,7 +96,8 @@ impl<'s> Connection<'s> {
         }
     }
 
-    /// Strangers hold up nobody who logs in again (`before`).
+    /// Reads the next frame of an authentication. A re-authentication (`previous` is set) uses the
+    /// request memory pool, so that unauthenticated clients cannot delay it.
     async fn next_of_login(&mut self, before: Option<&Login>) -> Result<(Bytes, Drawn<'s>), End> {
         let length = self.next_length().await?;
         let shared = self.shared;
@@ -102,7 +105,8 @@ impl<'s> Connection<'s> {
         self.next_frame(length, budget).await
     }
 
-    /// Lets the node answer an ApiVersions; whether it did so without an error.
+    /// Passes an ApiVersions request to the node and sends the response. Returns whether it
+    /// succeeded.
     async fn tell_versions(&mut self, decoded: Decoded) -> Result<bool, End> {
         let Decoded { header, request } = decoded;
         let RequestHeader { version, correlation_id, client_id, .. } = header;
@@ -120,8 +124,9 @@ impl<'s> Connection<'s> {
         Ok(is_good)
     }
 
-    /// Takes a request of a client that has logged in: ends the connection if that login has ended, and
-    /// lets the client log in again if it asks for that. Gives back what is to be served.
+    /// Checks a request against the SASL session. Re-authenticates the client if the request is a
+    /// handshake, and closes the connection if the session has expired. Returns the request if it
+    /// should go to the node.
     pub(super) async fn with_login(&mut self, held: Held<'s>) -> Result<Option<Held<'s>>, End> {
         let now = Instant::now();
         let Some(login) = &self.login else { return Ok(Some(held)) };
@@ -130,7 +135,7 @@ impl<'s> Connection<'s> {
             return Ok(None);
         }
         if login.ends.is_some_and(|ends| ends < now) {
-            // After the answers that are still to come.
+            // Close the connection after the pending responses have been sent.
             self.refused = Some(End::LoginOver);
             return Ok(None);
         }
@@ -138,14 +143,15 @@ impl<'s> Connection<'s> {
     }
 
     async fn log_in_again(&mut self, held: Held<'s>, began: Instant) -> Result<(), End> {
-        // By the rules of now: who was taken out since cannot stay by renewing a login.
+        // Use the current configuration, so that a removed user cannot stay connected by
+        // re-authenticating.
         let gate = Arc::clone(&self.gates.0.borrow().doors[self.gates.1]);
         let (Some(sasl), Some(before)) = (&gate.guard.sasl, self.login.take()) else {
             return Ok(());
         };
         let Held { decoded, drawn, .. } = held;
         self.frames.limit(sasl.receive_bytes_max);
-        // What came with the handshake is nothing to keep for others to wait.
+        // Release the handshake's memory now, so that other connections do not wait for it.
         drop(drawn);
         let time = self.shared.login_time();
         let login = timeout(time, self.shake_hands(sasl, decoded, Some(&before))).await;
@@ -155,8 +161,8 @@ impl<'s> Connection<'s> {
         Ok(())
     }
 
-    /// Answers a handshake, and exchanges tokens until the client has shown who it is. `before` is what
-    /// it logged in as, if it does so again.
+    /// Responds to a SaslHandshake request and exchanges tokens until the client is authenticated.
+    /// `previous` is the current session in a re-authentication.
     async fn shake_hands(
         &mut self,
         sasl: &Sasl,
@@ -164,7 +170,7 @@ impl<'s> Connection<'s> {
         before: Option<&Login>,
     ) -> Result<Login, End> {
         let Decoded { header, request: Request::SaslHandshake(wanted) } = handshake else {
-            return refuse("it began with another request");
+            return refuse("unexpected request before the SASL handshake");
         };
         let mechanism = sasl.mechanism(wanted.mechanism.as_str());
         let error_code = match mechanism {
@@ -182,15 +188,19 @@ impl<'s> Connection<'s> {
         }
         self.respond(header.version, header.correlation_id, answer, Vec::new()).await?;
         let Some(mechanism) = mechanism else {
-            return refuse(format!("no mechanism is called {:?}", wanted.mechanism.as_str()));
+            return refuse(format!(
+                "the client requested SASL mechanism {:?}, which is not enabled",
+                wanted.mechanism.as_str()
+            ));
         };
         if before.is_some_and(|before| before.mechanism != mechanism.name) {
-            // The client has been told that it may, and learns of this with its next request.
+            // The handshake has already succeeded, so the client sees the failure on its next
+            // request.
             self.next_of_login(before).await?;
             self.hold_back().await;
-            return refuse("it logged in again by another mechanism");
+            return refuse("the client tried to re-authenticate with a different SASL mechanism");
         }
-        // Clients of before Kafka 1.0 send bare tokens.
+        // Clients older than Kafka 1.0 send raw tokens.
         let is_wrapped = header.version >= 1;
         self.exchange(mechanism, is_wrapped, before).await
     }
@@ -229,7 +239,7 @@ impl<'s> Connection<'s> {
                          credentials with SASL mechanism {name}"
                     )
                 }
-                Err(Refused::Unanswered) => return refuse("its token is malformed"),
+                Err(Refused::Unanswered) => return refuse("malformed SASL token"),
             };
             self.hold_back().await;
             if let Some((version, correlation_id)) = wrapping {
@@ -245,7 +255,8 @@ impl<'s> Connection<'s> {
         }
     }
 
-    /// The token in a SaslAuthenticate. Another request is told that it is out of place.
+    /// Extracts the token from a SaslAuthenticate request. Any other request gets
+    /// `ILLEGAL_SASL_STATE`.
     async fn unwrap(&mut self, frame: Bytes) -> Result<(Bytes, Wrapping), End> {
         let Decoded { header, request } = wire::decode_request(frame, &self.shared.limits)?;
         let RequestHeader { version, correlation_id, .. } = header;
@@ -258,10 +269,10 @@ impl<'s> Connection<'s> {
         if let Some(answer) = answer {
             self.respond(version, correlation_id, answer, Vec::new()).await?;
         }
-        refuse("it sent another request instead of a token")
+        refuse("expected a SaslAuthenticate request but received another request type")
     }
 
-    /// Tells the client and the node that it is who it says.
+    /// Completes a successful authentication: notifies the node and sends the final response.
     async fn let_in(
         &mut self,
         mechanism: &Mechanism,
@@ -273,7 +284,7 @@ impl<'s> Connection<'s> {
             Duration::from_millis(u64::try_from(ends.saturating_sub(wall_ms())).unwrap_or(0))
         });
         let lifetime = left.into_iter().chain(mechanism.renewed_after).min();
-        // Beyond what a clock can tell is never.
+        // A lifetime that overflows the clock never expires.
         let ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
         self.shared
             .tell(Event::LoggedIn(self.id, principal.clone()))
@@ -291,7 +302,8 @@ impl<'s> Connection<'s> {
     ) -> Result<(), End> {
         let auth_bytes = Bytes::from(token);
         let Some((version, correlation_id)) = wrapping else {
-            let length = u32::try_from(auth_bytes.len()).expect("a token is small").to_be_bytes();
+            let length =
+                u32::try_from(auth_bytes.len()).expect("token length fits in u32").to_be_bytes();
             let parts = vec![Bytes::copy_from_slice(&length), auth_bytes];
             return self.write(Outgoing::new(FrameParts { parts, files_at: vec![] }, vec![])).await;
         };
@@ -301,7 +313,8 @@ impl<'s> Connection<'s> {
         self.respond(version, correlation_id, Response::SaslAuthenticate(data), Vec::new()).await
     }
 
-    /// Lets who is refused wait, so that guessing takes time.
+    /// Waits for `connection.failed.authentication.delay.ms`, which slows down brute-force
+    /// attempts.
     async fn hold_back(&mut self) {
         tokio::select! {
             biased;

@@ -1,50 +1,50 @@
-//! Why a connection ends.
+//! The reasons for which a connection is closed.
 
 use std::borrow::Cow;
 
 use verdict_core::wire::WireError;
 use verdict_transport::framing::FrameError;
 
-/// Why a connection ends.
+/// The reason for which a connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum End {
-    /// The peer closed it between requests, or while one was being answered.
+    /// The peer closed the connection between requests or while a request was in flight.
     #[error("closed by the peer")]
     Peer,
-    /// Nothing came for `connections.max.idle.ms`.
-    #[error("idle for connections.max.idle.ms")]
+    /// No request arrived within `connections.max.idle.ms`.
+    #[error("idle for longer than connections.max.idle.ms")]
     Idle,
-    /// The broker stops.
-    #[error("the broker stops")]
+    /// The broker is shutting down.
+    #[error("the broker is shutting down")]
     Stop,
     /// The transport or the framing failed.
     #[error("{0}")]
     Frame(#[from] FrameError),
-    /// A request that must not be answered.
+    /// The request is invalid and gets no response.
     #[error("{0}")]
     Refused(#[from] WireError),
-    /// An answer of ours that does not fit its version.
-    #[error("cannot encode the answer: {0}")]
+    /// A response cannot be encoded in the requested version.
+    #[error("failed to encode the response: {0}")]
     Unencodable(WireError),
-    /// The node wants it closed.
+    /// The node requested the disconnect.
     #[error("{0}")]
     Node(&'static str),
-    /// A frame or an answer took too long to cross.
-    #[error("the peer is too slow")]
+    /// Receiving a request or sending a response took too long.
+    #[error("the peer was too slow to send a request or read a response")]
     Slow,
-    /// A test wants it cut.
+    /// A test hook requested the disconnect.
     #[error("closed by an injected fault")]
     Hook,
-    /// It did not say in a good way who it is.
-    #[error("not logged in: {0}")]
+    /// SASL authentication failed.
+    #[error("SASL authentication failed: {0}")]
     Login(Cow<'static, str>),
-    /// Its login has ended, and it did not log in again.
-    #[error("its login has ended")]
+    /// The SASL session expired and the client did not re-authenticate.
+    #[error("the SASL session expired without re-authentication")]
     LoginOver,
 }
 
 impl End {
-    /// Whether it is worth a line in the log.
+    /// Returns whether the close is logged as a warning.
     pub(super) fn is_notable(&self) -> bool {
         !matches!(
             self,

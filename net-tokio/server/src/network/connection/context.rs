@@ -1,4 +1,5 @@
-//! What all connections of one life share: the way to the node, and bounds on what they may hold.
+//! The state that all connections of a server share: the handle to the node, limits and memory
+//! pools.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,24 +20,24 @@ use crate::network::memory_pool::Budget;
 use crate::node_driver::NodeMachine;
 use crate::storage::Lights;
 
-/// Inputs of all connections that a connection handles in a row, before it goes back to its own.
+/// The number of inputs that a connection handles in a row while it drives the node.
 const CONN_BUDGET: u32 = 32;
 
-/// Bytes that clients may have under way together before they have logged in.
+/// The size of the memory pool for unauthenticated clients.
 const LOGIN_BYTES: usize = 32 * 1024 * 1024;
 
-/// What all connections of one life share.
+/// The state that all connections of a server share.
 pub(crate) struct Shared {
     pub(super) limits: Limits,
     pub(super) max_idle: Option<Duration>,
     node: Arc<Driven<NodeMachine>>,
     pub(super) requests: Budget,
-    /// For frames of clients that have not logged in: they hold up nobody who has.
+    /// A separate pool for unauthenticated clients, so that they cannot block authenticated ones.
     pub(super) logins: Budget,
     pub(super) answers: Budget,
-    /// Tells whether small requests are expected.
+    /// Indicates whether small requests are expected.
     pub(super) lights: Arc<Lights>,
-    /// What is counted of all of them.
+    /// The server's metrics.
     pub(crate) meters: Arc<Meters>,
     /// The test hooks, if any.
     pub(crate) hooks: Option<Arc<dyn Hooks>>,
@@ -63,17 +64,17 @@ impl Shared {
         }
     }
 
-    /// Tells the node, and drives it on the way if nobody does.
+    /// Submits an event to the node, and drives the node if no other thread does.
     pub(super) async fn tell(&self, event: Event) -> Result<(), Gone> {
         self.node.tell(event, CONN_BUDGET).await
     }
 
-    /// How long a client may take to encrypt its connection, and to log in.
+    /// Returns the timeout for the TLS handshake and for SASL authentication.
     pub(super) fn login_time(&self) -> Duration {
         self.max_idle.map_or(LOGIN_TIME, |idle| idle.min(LOGIN_TIME))
     }
 
-    /// What is known of a user's password.
+    /// Looks up a user's SCRAM credential.
     pub(super) async fn credential(
         &self,
         mechanism: ScramMechanism,
@@ -85,14 +86,14 @@ impl Shared {
         answered.await.ok()?
     }
 
-    /// Whether the node takes what it is told; it may be starting.
+    /// Returns whether the node handles inputs. It may still be starting.
     pub(crate) async fn is_alive(&self) -> bool {
         let (answer, answered) = oneshot::channel();
         self.tell(Event::Ping(answer)).await.is_ok() && answered.await.is_ok()
     }
 
-    /// The broker in numbers, and the wall clock in ms; `None` when it is over. Others have their
-    /// turns meanwhile.
+    /// Returns the broker's metrics and its wall clock time in milliseconds, or `None` if the node
+    /// has stopped. The scan runs in steps, so that other requests are handled in between.
     pub(crate) async fn figures(&self) -> Option<(Figures, i64)> {
         let mut survey = Box::default();
         loop {

@@ -1,12 +1,13 @@
-//! One connection: frames in, answers out, in order. The node has one request of it at a time, or
-//! several Produce.
+//! One client connection: reads requests and sends responses in request order. A connection has one
+//! request in flight at a time, or several Produce requests.
 //!
-//! Decoding, CRC checks and encoding happen here, beside the node, which the connection drives
-//! itself when nobody else does. What a connection holds is bounded: a frame is drawn from the
-//! budget of all bytes in flight as its bytes arrive and given back when it was answered; so is an
-//! answer until it is written. What a peer claims to send draws nothing. A peer that stalls inside a
-//! frame, or does not take its answer, is cut, so that it cannot keep what it drew
-//! (`transfer_time`).
+//! Decoding, CRC checks and encoding run here, concurrently with the node. The connection drives
+//! the node itself if no other thread does.
+//!
+//! Memory is bounded. A request reserves memory from the pool as its bytes arrive, regardless of
+//! its length prefix, and releases it when the response has been sent. A response holds a
+//! reservation until it is written. A peer that stalls within a request or does not read its
+//! response is disconnected, so that it cannot keep its reservation (see `transfer_timeout`).
 
 mod authenticator;
 mod close_reason;
@@ -48,37 +49,38 @@ use crate::network::slow_peer::{Pace, WINDOW};
 use crate::network::stream::Stream;
 use crate::storage::file_regions::Opened;
 
-/// Time a peer has for a frame or an answer of no size at all.
+/// The base timeout for receiving a request or sending a response.
 const TRANSFER_GRACE: Duration = Duration::from_secs(30);
-/// And the slowest it may be beyond that.
+/// The minimum transfer rate, which extends that timeout in proportion to the size.
 const TRANSFER_BYTES_PER_SECOND: u64 = 64 * 1024;
 
-/// Room made for an answer; a large one makes its own.
+/// The initial buffer capacity for a response. The buffer grows as needed.
 const ANSWER_BYTES: usize = 512;
 
-/// Produce requests of one connection that are under way at most; Java's producer sends five.
+/// The maximum number of Produce requests in flight on one connection. The Java producer sends up
+/// to five.
 const PIPELINE_MAX: usize = 8;
 
-/// Requests taken in and answers given, after which others have a turn. A producer that always has
-/// the next request ready kept its thread for the runtime's 128 operations, and the others waited for
-/// 4 ms.
+/// The number of requests and responses after which a connection yields to other tasks. Without it,
+/// a producer that always had a request ready kept its thread for tokio's budget of 128 operations,
+/// which delayed other connections by 4 ms.
 const STEPS_AT_ONCE: u32 = 16;
 
-/// Time that a client has to encrypt its connection, and then to log in; less where connections may be
-/// idle for less.
+/// The timeout for the TLS handshake, and separately for SASL authentication.
+/// `connections.max.idle.ms` applies instead if it is shorter.
 const LOGIN_TIME: Duration = Duration::from_secs(30);
-/// Time that it has to take in that nothing more comes.
+/// The timeout for sending the TLS `close_notify`.
 const GOODBYE_TIME: Duration = Duration::from_secs(1);
 
-/// The listener that a connection came by.
+/// The configuration of a listener, as its connections use it.
 pub(crate) struct Gate {
     pub(crate) name: String,
     pub(crate) guard: Arc<Guard>,
-    /// What its clients are to hear instead of the node's own address.
+    /// The address to advertise instead of the node's own. `None` for the first listener.
     pub(crate) advertised: Option<Advertised>,
 }
 
-/// Serves a connection to its end, and tells the node of it.
+/// Serves a connection until it closes, and then notifies the node.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     id: ConnId,
@@ -86,12 +88,13 @@ pub(crate) async fn serve(
     (mut gates, door): (watch::Receiver<Gates>, usize),
     phase: watch::Receiver<Phase>,
 ) {
-    // Answers are written whole; waiting for more of them helps nobody.
-    stream.set_nodelay(true).unwrap_or(());
+    // Responses are written whole, so Nagle's algorithm would only add latency. A failure is
+    // harmless.
+    let _ = stream.set_nodelay(true);
     let mut cut = phase.clone();
     let greeting = async {
-        // Nobody keeps a place for as long as a listener is shut.
-        let gate = timeout(shared.login_time(), gate(&mut gates, door)).await.ok()?;
+        // The timeout keeps a client from holding a connection slot while the listener is blocked.
+        let gate = timeout(shared.login_time(), wait_for_listener(&mut gates, door)).await.ok()?;
         let greeted = greet(&gate.guard, stream, shared.login_time()).await;
         Some((gate, greeted))
     };
@@ -101,20 +104,25 @@ pub(crate) async fn serve(
         greeted = greeting => greeted,
     };
     let Some((gate, greeted)) = greeted else {
-        tracing::warn!(%peer, reason = "its listener is shut", "closed a connection");
+        tracing::warn!(
+            %peer,
+            reason = "the listener's dynamic configuration has not been applied yet",
+            "closed connection"
+        );
         return;
     };
     let (stream, principal) = match greeted {
         Ok(greeted) => greeted,
         Err(reason) => {
-            tracing::warn!(%peer, reason, "closed a connection");
+            tracing::warn!(%peer, reason, "closed connection");
             return;
         }
     };
     let host = Arc::from(format!("/{}", peer.ip()));
-    shared.tell(Event::Opened(id, host)).await.unwrap_or(());
+    // If the node has stopped, the first request fails and closes the connection.
+    let _ = shared.tell(Event::Opened(id, host)).await;
     if let Some(principal) = principal {
-        shared.tell(Event::LoggedIn(id, principal)).await.unwrap_or(());
+        let _ = shared.tell(Event::LoggedIn(id, principal)).await;
     }
     let mut conn = Connection {
         shared: &shared,
@@ -142,38 +150,40 @@ pub(crate) async fn serve(
     };
     let last = conn.last.take();
     if gate.guard.protocol.is_encrypted() {
-        timeout(GOODBYE_TIME, conn.stream.say_goodbye()).await.unwrap_or(());
+        // The connection is closed even if this times out.
+        let _ = timeout(GOODBYE_TIME, conn.stream.say_goodbye()).await;
     }
-    // Closes the socket before the node is told, which may have to wait for its turn.
+    // Close the socket first, because notifying the node may have to wait.
     drop(conn);
     if end.is_notable() {
         let (client, api, version) = last.map_or((Arc::from(""), -1, -1), |header| {
             (header.client_id, header.api_key, header.version)
         });
-        tracing::warn!(%peer, %client, api, version, reason = %end, "closed a connection");
+        tracing::warn!(%peer, %client, api, version, reason = %end, "closed connection");
     } else {
-        tracing::debug!(%peer, reason = %end, "closed a connection");
+        tracing::debug!(%peer, reason = %end, "closed connection");
     }
-    // The node is gone only at the end of all.
-    shared.tell(Event::Closed(id)).await.unwrap_or(());
+    // This fails only if the node has already stopped.
+    let _ = shared.tell(Event::Closed(id)).await;
     shared.hooks.iter().for_each(|hooks| hooks.connection_closed());
 }
 
-/// The listener, as it is when somebody comes by it. Where clients have to show who they are, the
-/// metadata may have a word in that, and are waited for.
-async fn gate(gates: &mut watch::Receiver<Gates>, door: usize) -> Arc<Gate> {
+/// Returns the current state of a listener. For a listener with TLS or SASL, first waits until its
+/// dynamic configuration has been applied.
+async fn wait_for_listener(gates: &mut watch::Receiver<Gates>, door: usize) -> Arc<Gate> {
     let is_known = |gates: &Gates| {
         gates.are_settled[door] || gates.doors[door].guard.protocol == Protocol::Plaintext
     };
     let gate = gates.wait_for(is_known).await.map(|gates| Arc::clone(&gates.doors[door])).ok();
     match gate {
         Some(gate) => gate,
-        // Who would say it is gone only when the broker stops, which ends the connection.
+        // The sender is dropped only at shutdown, which cancels this future.
         None => std::future::pending().await,
     }
 }
 
-/// Encrypts a connection if its listener does so; with who is behind it, if that is known by now.
+/// Performs the TLS handshake if the listener requires one. Returns the stream, and the principal
+/// if the client certificate determines it.
 async fn greet(
     guard: &Guard,
     stream: TcpStream,
@@ -183,25 +193,27 @@ async fn greet(
     let (stream, subject) = match timeout(time, tls.accept(stream)).await {
         Ok(Ok(accepted)) => accepted,
         Ok(Err((error, stream))) => {
-            // As after a wrong password, so that guessing takes time.
+            // Delay the close, as for a wrong password, to slow down brute-force attempts.
             tokio::time::sleep(guard.refusal_delay).await;
             drop(stream);
-            return Err(format!("no TLS: {error}"));
+            return Err(format!("TLS handshake failed: {error}"));
         }
-        Err(_) => return Err("no TLS in time".to_owned()),
+        Err(_) => return Err("TLS handshake timed out".to_owned()),
     };
     let stream = Stream::Encrypted(Box::new(stream));
-    // Who logs in has another name, and needs no rule for the certificate's.
+    // With SASL, the principal comes from SASL, so the certificate's subject needs no mapping rule.
     match subject.filter(|_| guard.sasl.is_none()) {
         None => Ok((stream, None)),
         Some(subject) => match guard.principal(&subject) {
             Some(principal) => Ok((stream, Some(principal))),
-            None => Err(format!("no rule of ssl.principal.mapping.rules is for {subject}")),
+            None => Err(format!(
+                "no rule in ssl.principal.mapping.rules matches the certificate subject {subject}"
+            )),
         },
     }
 }
 
-/// A request that the node has, with what it drew from the budget.
+/// A request that the node is handling, with its memory reservation.
 struct InNode<'s> {
     version: i16,
     correlation_id: i32,
@@ -214,41 +226,42 @@ struct InNode<'s> {
     interception: Option<Box<PendingInterception>>,
 }
 
-/// A request that is read and waits for its turn.
+/// A request that has been read but not yet submitted to the node.
 struct Held<'s> {
     decoded: Decoded,
     weight: Weight,
     drawn: Drawn<'s>,
 }
 
-/// Nothing more is taken from a client that is over a quota.
+/// The state of a connection that is muted because its client exceeded a quota.
 struct Muted {
     until: Instant,
-    /// But for the large frame that had begun to arrive: others need the room that it takes.
+    /// Whether a large, partly received request may still be read, so that its memory is released
+    /// for other connections.
     may_end_frame: bool,
 }
 
 struct Connection<'s> {
     shared: &'s Shared,
     gate: &'s Gate,
-    /// Where the listener is found as it is now.
+    /// The current listener states and the index of this connection's listener.
     gates: (watch::Receiver<Gates>, usize),
     id: ConnId,
     stream: Stream,
     frames: FrameReader,
     phase: watch::Receiver<Phase>,
-    /// Where clients log in: what holds of this one's login.
+    /// The SASL session, on a listener that uses SASL.
     login: Option<Login>,
-    /// The header of the last request that had a readable one, for the log.
+    /// The last request header that was decoded, for logging.
     last: Option<RequestHeader>,
-    /// What the client says that it is, once it has.
+    /// The client software name and version from ApiVersions.
     software: Option<Connected<'s>>,
-    /// What the node has, oldest first: one request of any kind, or several Produce.
+    /// The requests in flight, oldest first: one request of any type, or several Produce requests.
     in_node: VecDeque<InNode<'s>>,
     held: Option<Held<'s>>,
     scales: Scales,
     muted: Option<Muted>,
-    /// What is wrong with the request behind those the node has: they are answered first.
+    /// The reason to close the connection once the requests in flight have been responded to.
     refused: Option<End>,
     out: BytesMut,
 }
@@ -274,7 +287,7 @@ impl<'s> Connection<'s> {
         }
     }
 
-    /// Reads the next request and hands it to the node if it may go beside what the node has.
+    /// Reads the next request and submits it to the node. Called when no request is in flight.
     async fn take_in(&mut self) -> Result<(), End> {
         if let Some(end) = self.refused.take() {
             return Err(end);
@@ -287,8 +300,8 @@ impl<'s> Connection<'s> {
         self.hand_over().await
     }
 
-    /// Takes nothing more from a client that is over a quota until its time has come. What is read
-    /// already goes on.
+    /// Waits until the connection is no longer muted. A request that has already been read is not
+    /// delayed.
     async fn wait_while_muted(&mut self) -> Result<(), End> {
         let may_go_on = |muted: &mut Muted| std::mem::take(&mut muted.may_end_frame);
         if self.held.is_some() || self.muted.as_mut().is_some_and(may_go_on) {
@@ -303,8 +316,8 @@ impl<'s> Connection<'s> {
         }
     }
 
-    /// Answers the oldest request as soon as the node has; until then requests are read ahead,
-    /// which is also how the peer's end is noticed.
+    /// Sends the response to the oldest request as soon as it completes. Until then reads ahead,
+    /// which also detects that the peer has disconnected.
     async fn read_on_or_answer(&mut self, mut oldest: InNode<'s>) -> Result<(), End> {
         let may_read = self.held.is_none()
             && self.refused.is_none()
@@ -328,7 +341,7 @@ impl<'s> Connection<'s> {
             tokio::select! {
                 biased;
                 answer = &mut oldest.answer => answer,
-                // Who wants no answers may have sent more, and hung up.
+                // An `acks=0` producer may send more requests and then close the connection.
                 () = self.frames.watch(&mut self.stream), if !oldest.is_produce => return Err(End::Peer),
             }
         };
@@ -355,14 +368,14 @@ impl<'s> Connection<'s> {
         self.hand_over().await
     }
 
-    /// A request behind those the node has. A connection that waits for answers is not idle, and
-    /// a stop lets it have them. May be dropped half way and called again.
+    /// Reads the next request while others are in flight. Neither the idle timeout nor shutdown
+    /// interrupts this, so that the pending responses are still sent. Cancel safe.
     async fn read_ahead(&mut self) -> Result<Held<'s>, End> {
         let length = self.frames.length(&mut self.stream).await?.ok_or(End::Peer)?;
         self.next_request(length).await
     }
 
-    /// The request of that length off the wire, decoded. May be dropped half way and called again.
+    /// Reads and decodes a request of the given length. Cancel safe.
     async fn next_request(&mut self, length: usize) -> Result<Held<'s>, End> {
         let (frame, drawn) = self.next_frame(length, &self.shared.requests).await?;
         let decoded = wire::decode_request(frame, &self.shared.limits)?;
@@ -371,8 +384,7 @@ impl<'s> Connection<'s> {
         Ok(Held { decoded, weight, drawn })
     }
 
-    /// The frame of that length off the wire, drawn from a budget. May be dropped half way and called
-    /// again.
+    /// Reads a frame of the given length, reserving memory from a pool as it arrives. Cancel safe.
     async fn next_frame(
         &mut self,
         length: usize,
@@ -401,9 +413,11 @@ impl<'s> Connection<'s> {
         Ok((self.frames.take(length), drawn))
     }
 
-    /// Gives the node what is held, if its turn has come. Apache Kafka has one request of a
-    /// connection under way at a time; a Produce behind Produces may go at once, since the node
-    /// appends in the order it is asked, and one sync then serves all of them.
+    /// Submits the queued request to the node, if ordering allows it.
+    ///
+    /// Apache Kafka has one request per connection in flight. Here a Produce request may follow
+    /// other Produce requests immediately, because the node appends in submission order. One sync
+    /// then covers all of them.
     async fn hand_over(&mut self) -> Result<(), End> {
         let produce = |held: &Held<'_>| matches!(held.decoded.request, Request::Produce(_));
         let beside = self.in_node.iter().all(|other| other.is_produce)
@@ -438,28 +452,33 @@ impl<'s> Connection<'s> {
             answer,
         };
         match passed.rejection {
-            Some(refused) => ask.answer.send(Answered::at_once(refused)).unwrap_or_else(drop),
+            Some(refused) => {
+                // This cannot fail, because this connection holds the receiver.
+                let _ = ask.answer.send(Answered::at_once(refused));
+            }
             None => {
                 let asked = self.shared.tell(Event::Ask(Box::new(ask))).await;
                 asked.map_err(|Gone| End::Stop)?;
             }
         }
         self.in_node.push_back(in_node);
-        // To read and check it took as long as many small ones do, which may wait for this thread.
+        // Reading and validating a large request takes as long as many small ones, which may be
+        // waiting for this thread.
         if matches!(weight, Weight::Large(_)) && self.shared.lights.wish().is_gentle {
             tokio::task::yield_now().await;
         }
         Ok(())
     }
 
-    /// Keeps in mind what the client says that it is.
+    /// Records the client software name and version from an ApiVersions request.
     fn note_software(&mut self, request: &Request) {
         if let Request::ApiVersions(said) = request {
             self.software = Some(self.shared.meters.software.connected(said));
         }
     }
 
-    /// Waits for the next request, which is when a connection may be idle and a stop closes it.
+    /// Waits for the length prefix of the next request. The idle timeout or shutdown closes the
+    /// connection during this wait.
     async fn next_length(&mut self) -> Result<usize, End> {
         let length = self.frames.length(&mut self.stream);
         let idle = async {
@@ -500,7 +519,7 @@ impl<'s> Connection<'s> {
     async fn write(&mut self, mut out: Outgoing) -> Result<(), End> {
         let (bytes, began, mut pace) = (out.left(), Instant::now(), Pace::default());
         let written = loop {
-            // May be dropped half way: what was written is gone from `out`.
+            // `write_to` is cancel safe, because it removes the written bytes from `out`.
             if let Ok(written) = timeout(WINDOW, out.write_to(&mut self.stream)).await {
                 break written;
             }
@@ -514,13 +533,13 @@ impl<'s> Connection<'s> {
     }
 }
 
-/// What a peer may take for so many bytes: those of an answer, or those of a frame that have
-/// arrived so far.
+/// Returns the time that a peer may take to transfer `bytes`, which is the size of a response or
+/// the part of a request that has arrived.
 fn transfer_time(bytes: usize) -> Duration {
     TRANSFER_GRACE + Duration::from_secs(bytes as u64 / TRANSFER_BYTES_PER_SECOND)
 }
 
-/// The bytes of an answer that can be many.
+/// Returns the size of the in-memory records of a Fetch response, or 0 for other responses.
 fn record_bytes(response: &Response) -> usize {
     match response {
         Response::Fetch(fetch) => {

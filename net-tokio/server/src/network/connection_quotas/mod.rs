@@ -1,5 +1,5 @@
-//! Who may connect: so many at a time, by one listener and from one address, and so many a second.
-//! The limits change while the broker runs.
+//! Connection quotas: limits on the number of connections and on their creation rate, per broker,
+//! per listener and per client address. The limits can change at run time.
 
 mod rates;
 mod slots;
@@ -16,7 +16,7 @@ use self::slots::Limit;
 pub(crate) use self::slots::Permit;
 use crate::config::connection_limits::Limits;
 
-/// All that is counted.
+/// The connection limits of a broker and the current counts.
 pub(crate) struct Admission {
     all: Arc<Limit>,
     doors: Vec<Arc<Limit>>,
@@ -30,10 +30,11 @@ struct Counts {
     rates: Rates,
 }
 
-/// How long one is kept that came too fast.
+/// The maximum time for which a connection that exceeded its address's rate is held before it is
+/// closed.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// The place of one connection, until it is dropped.
+/// The slot of one connection. Dropping it frees the slot.
 #[derive(Debug)]
 pub(crate) struct Place {
     counts: Arc<Mutex<Counts>>,
@@ -41,13 +42,13 @@ pub(crate) struct Place {
     _free: Permit,
 }
 
-/// Why a connection is closed at once, or after a while.
+/// The reason for rejecting a connection.
 #[derive(Debug)]
 pub(crate) enum Refused {
-    /// Its address has too many.
+    /// The client address has reached its connection limit.
     TooMany,
-    /// Too many came from its address. It is closed after this time, so that the next one comes late, and
-    /// keeps its place until then.
+    /// The client address exceeded its connection creation rate. The connection keeps its slot and
+    /// is closed after this delay, which slows down the client's next attempt.
     TooFast(Duration, Place),
 }
 
@@ -59,7 +60,7 @@ impl Admission {
         Self { all, doors, counts: Arc::new(Mutex::new(counts)) }
     }
 
-    /// Other limits hold from here on; who is connected stays.
+    /// Applies new limits. Existing connections stay open.
     pub(crate) fn set(&self, limits: Limits) {
         self.all.set(limits.most);
         for (door, (most, _)) in self.doors.iter().zip(&limits.doors) {
@@ -68,35 +69,39 @@ impl Admission {
         lock(&self.counts).limits = limits;
     }
 
-    /// Waits until one more may come by a door. May be dropped half way.
+    /// Waits until a listener is below its connection limit. Cancel safe.
     pub(crate) async fn at_door(&self, door: usize) -> Permit {
         self.doors[door].take().await
     }
 
-    /// Counts one that came by a door; how long it has to wait there.
+    /// Records a new connection on a listener and returns the throttle time.
     pub(crate) fn came(&self, door: usize) -> Duration {
         let mut counts = lock(&self.counts);
         let Counts { limits, rates, .. } = &mut *counts;
         let of_all = limits.rate.map(|limit| rates.count("", limit, limits.window));
         let of_door = limits.doors[door].1.map(|limit| {
-            let name = format!("door {door}");
+            let name = format!("listener {door}");
             rates.count(&name, limit, limits.window)
         });
-        // Who has to wait longer waits no longer than it takes to forget what was before.
+        // Cap the throttle time at the total length of the quota windows, after which all samples
+        // have expired.
         let whole = Duration::from_millis(limits.window.each_ms * u64::from(limits.window.count));
         of_all.max(of_door).unwrap_or_default().min(whole)
     }
 
-    /// Waits for a place. As in Apache Kafka a client beyond `max.connections` is not turned away,
-    /// but accepted when another leaves. May be dropped half way.
+    /// Waits until the broker is below `max.connections`. As in Apache Kafka, a client over the
+    /// limit is not rejected but waits until another disconnects. Cancel safe.
     pub(crate) async fn free(&self) -> Permit {
         if self.all.is_full() {
-            tracing::warn!("all connections are taken that there may be; further clients wait");
+            tracing::warn!(
+                "connection limit reached (max.connections or the open file limit); new \
+                 connections wait until others close"
+            );
         }
         self.all.take().await
     }
 
-    /// Gives a place to a connection, or says why its address gets none.
+    /// Assigns a slot to a connection, or rejects it because of the limits for its address.
     pub(crate) fn take(&self, free: Permit, peer: IpAddr) -> Result<Place, Refused> {
         let mut counts = lock(&self.counts);
         let Counts { limits, by_ip, rates } = &mut *counts;

@@ -1,4 +1,4 @@
-//! How many connections a second may come: together, by one listener, from one address.
+//! Measures connection creation rates per broker, per listener and per client address.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verdict_core::quota::{Meters, Payer, QuotaKey, Window};
 
-/// What has come so far.
+/// The measured connection creation rates.
 #[derive(Debug)]
 pub(super) struct Rates {
     meters: Meters,
@@ -19,7 +19,8 @@ impl Rates {
         Self { meters: Meters::new(), began: Instant::now() }
     }
 
-    /// Counts a connection; how long it has to wait so that the rate of `what` stays below its limit.
+    /// Records a connection and returns the throttle time that keeps the rate of `entity` within
+    /// `limit`.
     pub(super) fn count(&mut self, what: &str, limit: f64, window: Window) -> Duration {
         let payer = Payer { user: Some(Arc::from(what)), client_id: None };
         let key = QuotaKey::ConnectionCreationRate;
@@ -27,8 +28,8 @@ impl Rates {
         Duration::from_millis(self.meters.charge((key, payer), 1.0, limit, window, now_ms))
     }
 
-    /// Counts one of an address. What is refused does not count, or who goes on trying would never be
-    /// let in again.
+    /// Records a connection from an address. A rejected connection is not counted, or a client that
+    /// keeps retrying would never be admitted again.
     pub(super) fn count_of(&mut self, peer: IpAddr, limit: f64, window: Window) -> Duration {
         let what = peer.to_string();
         let wait = self.count(&what, limit, window);

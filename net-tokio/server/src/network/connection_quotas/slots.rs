@@ -1,10 +1,10 @@
-//! A number of places that may change while they are taken.
+//! A semaphore whose limit can change while permits are held.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// The places.
+/// A resizable set of connection slots.
 #[derive(Debug)]
 pub(crate) struct Limit(watch::Sender<Taken>);
 
@@ -20,7 +20,7 @@ impl Taken {
     }
 }
 
-/// One of them, until it is dropped.
+/// One slot. Dropping it frees the slot.
 #[derive(Debug)]
 pub(crate) struct Permit(Arc<Limit>);
 
@@ -29,7 +29,7 @@ impl Limit {
         Arc::new(Self(watch::Sender::new(Taken { taken: 0, max })))
     }
 
-    /// Changes how many there are. Nobody loses a place by that.
+    /// Changes the limit. Existing permits stay valid.
     pub(super) fn set(&self, max: usize) {
         self.0.send_modify(|places| places.max = max);
     }
@@ -38,12 +38,12 @@ impl Limit {
         !self.0.borrow().has_room()
     }
 
-    /// Waits for a place. May be dropped half way.
+    /// Waits for a free slot. Cancel safe.
     pub(super) async fn take(self: &Arc<Self>) -> Permit {
         let mut places = self.0.subscribe();
         loop {
-            // The sender is in `self`, and does not end before.
-            places.wait_for(Taken::has_room).await.map(drop).unwrap_or(());
+            // This cannot fail, because `self` owns the sender.
+            let _ = places.wait_for(Taken::has_room).await;
             let mut is_taken = false;
             self.0.send_if_modified(|places| {
                 is_taken = places.has_room();
@@ -74,18 +74,21 @@ mod tests {
     const SOON: Duration = Duration::from_millis(20);
 
     #[tokio::test]
-    async fn fewer_places_hold_for_the_next_and_more_at_once() {
+    async fn lower_limit_blocks_new_permits_and_higher_limit_wakes_waiters() {
         let limit = Limit::new(2);
         let (first, second) = (limit.take().await, limit.take().await);
         limit.set(1);
         drop(first);
-        assert!(timeout(SOON, limit.take()).await.is_err(), "one is taken of one");
+        assert!(timeout(SOON, limit.take()).await.is_err(), "the only slot is in use");
         let waiting = tokio::spawn({
             let limit = Arc::clone(&limit);
             async move { drop(limit.take().await) }
         });
         limit.set(2);
-        timeout(SOON * 50, waiting).await.expect("there is room now").expect("no panic");
+        timeout(SOON * 50, waiting)
+            .await
+            .expect("a slot is free now")
+            .expect("the task does not panic");
         drop(second);
         assert!(!limit.is_full());
     }

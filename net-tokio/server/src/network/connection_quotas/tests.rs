@@ -13,7 +13,7 @@ const SOON: Duration = Duration::from_millis(20);
 fn limits(set: &[(&str, &str)], max: usize) -> Limits {
     let mut broker = BrokerConfig::default();
     for (name, value) in set {
-        broker.set(name, value).expect("a setting");
+        broker.set(name, value).expect("valid property");
     }
     Limits::read(&broker, vec![(usize::MAX, i32::MAX)], AddressRates::default(), max)
 }
@@ -23,22 +23,23 @@ fn peer(last: u8) -> IpAddr {
 }
 
 #[tokio::test]
-async fn each_limit_holds_until_a_place_is_given_back() {
+async fn connection_limits_apply_until_a_slot_is_freed() {
     let set = [("max.connections", "3"), ("max.connections.per.ip", "2")];
     let places = Admission::new(limits(&set, usize::MAX));
-    let first = places.take(places.free().await, peer(1)).expect("the first");
-    let _second = places.take(places.free().await, peer(1)).expect("the second");
+    let first = places.take(places.free().await, peer(1)).expect("first connection");
+    let _second = places.take(places.free().await, peer(1)).expect("second connection");
     let refused = places.take(places.free().await, peer(1)).err();
     assert!(matches!(refused, Some(Refused::TooMany)));
-    let _third = places.take(places.free().await, peer(2)).expect("another address");
-    assert!(timeout(SOON, places.free()).await.is_err(), "a fourth waits");
+    let _third =
+        places.take(places.free().await, peer(2)).expect("connection from another address");
+    assert!(timeout(SOON, places.free()).await.is_err(), "the fourth connection waits");
     drop(first);
-    let free = timeout(SOON, places.free()).await.expect("a place was given back");
+    let free = timeout(SOON, places.free()).await.expect("a slot was freed");
     assert!(places.take(free, peer(1)).is_ok());
 }
 
 #[tokio::test]
-async fn there_are_no_more_places_than_the_system_has_and_always_one() {
+async fn connection_limit_is_between_one_and_the_system_limit() {
     let places = Admission::new(limits(&[], 1));
     assert!(
         timeout(SOON, Admission::new(limits(&[("max.connections", "0")], 9)).free()).await.is_ok()
@@ -48,18 +49,18 @@ async fn there_are_no_more_places_than_the_system_has_and_always_one() {
 }
 
 #[tokio::test]
-async fn some_addresses_have_limits_of_their_own_and_they_change() {
+async fn per_ip_overrides_apply_and_can_be_changed() {
     let set = [("max.connections.per.ip", "0"), ("max.connections.per.ip.overrides", "10.0.0.1:1")];
     let places = Admission::new(limits(&set, usize::MAX));
-    let _one = places.take(places.free().await, peer(1)).expect("its own limit");
+    let _one = places.take(places.free().await, peer(1)).expect("the override applies");
     assert!(places.take(places.free().await, peer(1)).is_err());
-    assert!(places.take(places.free().await, peer(2)).is_err(), "the general one");
+    assert!(places.take(places.free().await, peer(2)).is_err(), "the default limit applies");
     places.set(limits(&[], usize::MAX));
     assert!(places.take(places.free().await, peer(1)).is_ok());
 }
 
 #[tokio::test]
-async fn an_address_that_comes_too_fast_is_refused_and_others_are_not() {
+async fn only_the_address_over_its_rate_is_rejected() {
     let mut quotas = Quotas::new();
     let address = Some(Name::Is(Arc::from("10.0.0.1")));
     let entity = Entity { address, ..Entity::default() };
@@ -76,7 +77,7 @@ async fn an_address_that_comes_too_fast_is_refused_and_others_are_not() {
 }
 
 #[tokio::test]
-async fn who_comes_too_fast_waits() {
+async fn connections_over_the_creation_rate_are_throttled() {
     let set = [("max.connection.creation.rate", "2"), ("quota.window.num", "2")];
     let places = Admission::new(limits(&set, usize::MAX));
     let waits: Vec<Duration> = (0..4).map(|_| places.came(0)).collect();

@@ -1,9 +1,8 @@
-//! An answer on its way out: its buffers, and between them what is left in files.
+//! Writes a response that consists of buffers and file regions.
 //!
-//! What is in a file goes out from there, so that its bytes are never copied (`sendfile`); where
-//! the system cannot do that, or they are to be encrypted, they are read and written piece by piece.
-//! A file that falls short of what the answer says of it ends the connection: half of the answer may
-//! have gone.
+//! File regions are sent with `sendfile`, so their bytes are not copied. With TLS, or where
+//! `sendfile` is not supported, they are read and written in chunks. If a file is shorter than its
+//! region, the connection is closed, because part of the response may already have been sent.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,44 +17,45 @@ use crate::network::stream::Stream;
 use crate::storage::OpenRun;
 use crate::storage::file_regions::Opened;
 
-/// Bytes that are read at once where a file cannot be sent.
+/// The chunk size for reading a file that cannot be sent with `sendfile`.
 const READ_BYTES: u64 = 256 * 1024;
 
-/// An answer, or what is left of it.
+/// The unsent part of a response.
 pub(crate) struct Outgoing {
     pieces: Pieces,
-    /// Bytes of the buffers that have gone.
+    /// The number of buffer bytes that have been sent.
     gone: usize,
     runs: VecDeque<Run>,
 }
 
-/// What is left of the bytes that are in one file.
+/// The unsent part of a file region.
 struct Run {
-    /// How many bytes of the buffers go before them.
+    /// The number of buffer bytes that precede the region.
     at: usize,
     file: OpenRun,
-    /// Whether they are read, because the file cannot be sent.
+    /// Whether the region is read into memory because `sendfile` is not available.
     is_read: bool,
-    /// What was read and has not gone.
+    /// The bytes that have been read but not sent yet.
     read: Bytes,
 }
 
 impl Outgoing {
-    /// An answer and the files of [`FrameParts::files_at`], in order.
+    /// Creates a send from an encoded response and one open region for each entry of
+    /// [`FrameParts::files_at`].
     pub(crate) fn new(frame: FrameParts, opened: Opened) -> Self {
-        assert_eq!(frame.files_at.len(), opened.len(), "every file of an answer was opened");
+        assert_eq!(frame.files_at.len(), opened.len(), "every file region of the response is open");
         let run = |(at, file)| Run { at, file, is_read: false, read: Bytes::new() };
         let runs = frame.files_at.into_iter().zip(opened).map(run).collect();
         Self { pieces: Pieces::new(frame.parts), gone: 0, runs }
     }
 
-    /// Bytes that are left.
+    /// Returns the number of unsent bytes.
     pub(crate) fn left(&self) -> usize {
         self.pieces.remaining() + self.runs.iter().map(Run::left).sum::<usize>()
     }
 
-    /// Writes what is left, to the last byte that an encrypted stream or madsim's may hold back. May
-    /// be dropped half way: what was written is gone from it.
+    /// Writes the rest of the response and flushes the stream, because TLS and madsim streams
+    /// buffer data. Cancel safe: written bytes are removed from `self`.
     pub(crate) async fn write_to(&mut self, stream: &mut Stream) -> io::Result<()> {
         loop {
             let written = match self.runs.front_mut() {
@@ -87,7 +87,7 @@ impl Run {
         usize::try_from(self.file.length).unwrap_or(usize::MAX).saturating_add(self.read.len())
     }
 
-    /// Sends the next bytes; how many.
+    /// Sends the next bytes and returns their number.
     async fn send(&mut self, stream: &mut Stream) -> io::Result<usize> {
         if !self.is_read {
             let OpenRun { file, position, length, .. } = &self.file;
@@ -110,10 +110,14 @@ impl Run {
         stream.write_buf(&mut self.read).await
     }
 
-    /// So many bytes of the file have been taken; none when it ends too early.
+    /// Advances the region by `count` bytes. A count of 0 means that the file ended early, which is
+    /// an error.
     fn passed(&mut self, count: usize) -> io::Result<usize> {
         if count == 0 {
-            tracing::error!(missing = self.file.length, "a segment is shorter than it was");
+            tracing::error!(
+                missing = self.file.length,
+                "failed to send a Fetch response: the segment file is shorter than expected"
+            );
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.file.position += count as u64;
@@ -122,7 +126,8 @@ impl Run {
     }
 }
 
-/// Whether it is the way of sending that the system refuses, not the file or the peer.
+/// Returns whether the error means that `sendfile` is not supported, as opposed to a failure of the
+/// file or the socket.
 fn cannot_be_sent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput)
 }

@@ -1,4 +1,4 @@
-//! Answers over a real socket, from real files that are and are not what the node said.
+//! Tests that send responses over a real socket, from files that may change after they are opened.
 
 use std::fs;
 use std::path::Path;
@@ -13,10 +13,10 @@ use verdict_core::wire::FetchResponse;
 use super::*;
 use crate::storage::{DataDir, DiskFiles};
 
-/// More than a socket takes at once.
+/// Larger than a socket buffer.
 const RUN_BYTES: usize = 12 << 20;
 const LOG: &str = "t-0/00000000000000000000.log";
-/// Where the run begins in the file.
+/// The position of the region in the file.
 const POSITION: usize = 1_000;
 const HEAD: &[u8] = b"what goes before";
 const TAIL: &[u8] = b"what is not written yet";
@@ -25,13 +25,13 @@ fn records() -> Vec<u8> {
     (0..RUN_BYTES).map(|at| (at / 7 % 251) as u8).collect()
 }
 
-/// A disk with a segment of `held` from [`POSITION`] on, and that segment.
+/// Returns a data directory with a segment that contains `contents` at [`POSITION`].
 fn disk(held: &[u8]) -> (TempDir, DiskFiles) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    fs::create_dir(dir.path().join("t-0")).expect("a folder");
+    fs::create_dir(dir.path().join("t-0")).expect("create the partition directory");
     let contents = [&[0; POSITION], held].concat();
-    fs::write(dir.path().join(LOG), contents).expect("a segment");
-    let files = DiskFiles::new(DataDir::open(dir.path()).expect("a data directory"));
+    fs::write(dir.path().join(LOG), contents).expect("write the segment");
+    let files = DiskFiles::new(DataDir::open(dir.path()).expect("open the data directory"));
     (dir, files)
 }
 
@@ -39,16 +39,16 @@ fn run() -> FileRun {
     FileRun { path: LOG.into(), position: POSITION as u64, length: RUN_BYTES as u64 }
 }
 
-/// An answer with one run between other bytes.
+/// Returns a response with one file region between two buffers.
 fn answer() -> FrameParts {
     let parts = [HEAD, TAIL].map(Bytes::from_static).to_vec();
     FrameParts { parts, files_at: vec![HEAD.len()] }
 }
 
-/// What a peer gets, and whether all was sent.
+/// Sends a response. Returns the bytes that the peer received and whether the send succeeded.
 async fn received(mut out: Outgoing) -> (Vec<u8>, bool) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
-    let address = listener.local_addr().expect("its address");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a listener");
+    let address = listener.local_addr().expect("local address");
     let peer = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.expect("accepted");
         let mut all = Vec::new();
@@ -60,12 +60,13 @@ async fn received(mut out: Outgoing) -> (Vec<u8>, bool) {
     let left = out.left();
     let is_sent = out.write_to(&mut stream).await.is_ok();
     drop(stream);
-    let got = peer.await.expect("no panic");
+    let got = peer.await.expect("the peer task does not panic");
     assert_eq!(out.left(), left - got.len());
     (got, is_sent)
 }
 
-/// The answer as it is sent from an open file, or read from it, after something became of that.
+/// Opens the region, calls `before_sending`, and then sends the response with `sendfile` or by
+/// reading the file.
 async fn received_after(
     files: &DiskFiles,
     is_read: bool,
@@ -83,22 +84,23 @@ fn whole() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_answer_is_whole_or_cut_off_whatever_becomes_of_its_file() {
+async fn response_is_complete_or_truncated_when_its_file_changes() {
     let cut = |dir: &Path, length: usize| {
-        let file = fs::OpenOptions::new().write(true).open(dir.join(LOG)).expect("the segment");
+        let file =
+            fs::OpenOptions::new().write(true).open(dir.join(LOG)).expect("open the segment");
         file.set_len(length as u64).expect("cut");
     };
     let third = RUN_BYTES / 3;
     type Change<'a> = (&'a str, usize, &'a dyn Fn(&Path));
     let changes: [Change<'_>; 6] = [
         ("nothing", RUN_BYTES, &|_| {}),
-        ("cut inside", third, &|dir| cut(dir, POSITION + third)),
-        ("cut before its place", 0, &|dir| cut(dir, 10)),
+        ("truncated inside the region", third, &|dir| cut(dir, POSITION + third)),
+        ("truncated before the region", 0, &|dir| cut(dir, 10)),
         ("longer", RUN_BYTES, &|dir| cut(dir, POSITION + 2 * RUN_BYTES)),
         ("removed", RUN_BYTES, &|dir| fs::remove_dir_all(dir.join("t-0")).expect("removed")),
-        ("another of its name", RUN_BYTES, &|dir| {
+        ("replaced", RUN_BYTES, &|dir| {
             fs::remove_file(dir.join(LOG)).expect("removed");
-            fs::write(dir.join(LOG), vec![9; 2 * RUN_BYTES]).expect("made again");
+            fs::write(dir.join(LOG), vec![9; 2 * RUN_BYTES]).expect("recreate the segment");
         }),
     ];
     for (name, there, change) in changes {
@@ -112,19 +114,19 @@ async fn an_answer_is_whole_or_cut_off_whatever_becomes_of_its_file() {
     }
 }
 
-/// An answer of one partition, all of which is in the file.
+/// Returns a Fetch response for one partition whose records are all in the file.
 fn left_in_file(run: FileRun) -> Response {
     let records = vec![vec![Vec::new()]];
     Response::Fetch(FetchResponse { records, files: vec![(0, run)], ..Default::default() })
 }
 
 #[test]
-fn what_cannot_be_opened_is_read_into_the_answer_at_once() {
+fn region_is_read_into_memory_when_too_many_are_open() {
     let (_dir, files) = disk(&records());
     let held: Vec<_> = std::iter::from_fn(|| files.open(&run())).collect();
     let mut answer = left_in_file(run());
     assert!(open(&files, &mut answer).is_ok_and(|opened| opened.is_empty()));
-    let Response::Fetch(whole) = answer else { panic!("a Fetch") };
+    let Response::Fetch(whole) = answer else { panic!("expected a Fetch response") };
     assert!(whole.files.is_empty() && whole.records[0][0].concat() == records());
     drop(held);
     let mut answer = left_in_file(run());
@@ -133,7 +135,7 @@ fn what_cannot_be_opened_is_read_into_the_answer_at_once() {
 }
 
 #[test]
-fn an_answer_whose_file_is_not_there_is_none() {
+fn opening_a_region_of_a_missing_file_fails() {
     let (_dir, files) = disk(&records());
     for path in ["t-0/1.log", "../elsewhere"] {
         let mut answer = left_in_file(FileRun { path: path.into(), ..run() });
@@ -142,7 +144,7 @@ fn an_answer_whose_file_is_not_there_is_none() {
 }
 
 #[test]
-fn files_that_wait_for_slow_peers_are_bounded() {
+fn number_of_open_regions_is_bounded() {
     let (_dir, files) = disk(b"");
     let opened: Vec<_> = std::iter::from_fn(|| files.open(&run())).take(100_000).collect();
     assert!(opened.len() < 1_000, "{}", opened.len());
@@ -151,7 +153,7 @@ fn files_that_wait_for_slow_peers_are_bounded() {
 }
 
 #[test]
-fn a_file_that_was_opened_for_sending_is_not_the_one_that_a_new_log_writes() {
+fn recreated_log_does_not_reuse_a_handle_opened_for_sending() {
     let (dir, files) = disk(b"old");
     let _opened = files.open(&run());
     let perform = |op| files.perform(op).expect("performed");
@@ -164,5 +166,5 @@ fn a_file_that_was_opened_for_sending_is_not_the_one_that_a_new_log_writes() {
         sync: false,
         lane: Lane::Data,
     });
-    assert_eq!(fs::read(dir.path().join(LOG)).expect("the new segment"), b"new");
+    assert_eq!(fs::read(dir.path().join(LOG)).expect("read the new segment"), b"new");
 }

@@ -1,14 +1,15 @@
-//! The disk's work in the background: files are written back behind their writers, and synced.
+//! Background write-back and syncing of files.
 //!
-//! A sync of the journal waits for all that the disk was given before it. So the disk is given one
-//! piece, or one file's sync, at a time, and none while a small request waits.
+//! A journal sync waits for all I/O that the disk received before it. This module therefore submits
+//! one chunk or one file sync at a time, and yields while a small request is waiting.
 //!
 //! Rules:
-//! * Only a sync makes anything durable. Writing back is what the kernel may do at any time.
-//! * The kernel tells of a failed write once. When writing back is told, every later sync fails.
-//! * Giving way takes a third of the time at most, and a sync that is waited for gives none.
+//! * Only a sync makes data durable. Write-back does only what the kernel may do at any time.
+//! * The kernel reports a write error only once. If write-back receives it, every later sync fails.
+//! * Write-back yields for at most a third of the time, and not at all while requests wait for a
+//!   sync.
 
-#![expect(clippy::disallowed_methods, reason = "a real disk is shared out in real time")]
+#![expect(clippy::disallowed_methods, reason = "scheduling a real disk requires the real clock")]
 
 use std::fs::File;
 use std::io;
@@ -22,21 +23,22 @@ use super::dirty_ranges::Backlog;
 use super::io_hints::Lights;
 use super::sync_all::FileSystem;
 
-/// The longest that it gives way at a stretch.
+/// The maximum time for which write-back yields at once.
 const PATIENCE_MAX: Duration = Duration::from_millis(5);
-/// How often it looks whether the way is free.
+/// The polling interval while write-back yields.
 const LOOK_AGAIN: Duration = Duration::from_micros(200);
-/// After so long a sync takes the rest of its files at once.
+/// The time after which a sync stops going file by file and syncs the remaining files together.
 const GENTLE_TIME_MAX: Duration = Duration::from_secs(5);
-/// Pieces that go as one while no answer waits for the disk and no small request is expected.
+/// The number of chunks written back together while no response waits for the disk and no small
+/// request is expected.
 const PIECES_UNFELT: u64 = 4;
-/// What writers may add while a sync waits, before they are slowed down.
+/// The bytes that producers may add while a sync waits, before they are throttled.
 const SLACK_BYTES: u64 = 4 << 20;
 
-/// Sends a part of a file to the disk.
+/// A function that writes back a range of a file.
 pub(super) type WriteOut = Box<dyn Fn(&File, &Range<u64>) -> io::Result<()> + Send>;
 
-/// Writes back and syncs the files below a folder. Its thread ends when it is dropped.
+/// Writes back and syncs the files in a directory. Dropping it stops its thread.
 pub(super) struct WriteBack {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -48,23 +50,23 @@ struct Shared {
     lights: Arc<Lights>,
     work: Mutex<Work>,
     has_work: Condvar,
-    /// Held while the disk is given something; taken before `work`.
+    /// Held while I/O is submitted to the disk. Lock this before `work`.
     disk: Mutex<Disk>,
 }
 
 #[derive(Default)]
 struct Work {
     backlog: Backlog,
-    /// Syncs under way. They write back themselves, and the thread leaves the disk to them.
+    /// The number of syncs in progress. They do their own write-back, so the thread pauses.
     syncs: usize,
-    /// While a sync waits: the backlog beyond which writers are too fast.
+    /// The number of dirty bytes above which producers are throttled. Set while a sync waits.
     ceiling_bytes: Option<u64>,
     is_over: bool,
 }
 
 struct Disk {
     write_out: WriteOut,
-    /// For how long it may give way.
+    /// The remaining time for which write-back may yield.
     patience: Duration,
     failed: Option<io::Error>,
 }
@@ -82,7 +84,10 @@ impl WriteBack {
         let (thread, its) = (std::thread::Builder::new(), Arc::clone(&shared));
         let thread = thread.name("write-back".to_owned()).spawn(move || its.run());
         if let Err(error) = &thread {
-            tracing::warn!(%error, "files are written back only before their syncs");
+            tracing::warn!(
+                %error,
+                "failed to start the write-back thread; files are written back only when synced"
+            );
         }
         Self { shared, thread: thread.ok() }
     }
@@ -91,7 +96,7 @@ impl WriteBack {
         &self.shared.lights
     }
 
-    /// These bytes are in the page cache.
+    /// Records a write to the page cache.
     pub(super) fn written(&self, path: &str, bytes: Range<u64>) {
         let mut work = lock(&self.shared.work);
         let was_idle = work.backlog.due_bytes() == 0;
@@ -104,14 +109,14 @@ impl WriteBack {
         }
     }
 
-    /// A file, or a folder with all that is in it, is gone.
+    /// Stops tracking a removed file, or a removed directory and its contents.
     pub(super) fn forget(&self, path: &str) {
         let backlog = &mut lock(&self.shared.work).backlog;
         backlog.forget(path);
         backlog.forget_folder(path);
     }
 
-    /// Makes these files and folders durable. One that is absent is no error.
+    /// Syncs these files and directories. A missing path is not an error.
     pub(super) fn sync(&self, paths: &[&str]) -> io::Result<()> {
         lock(&self.shared.work).syncs += 1;
         let synced = self.shared.sync(&mut lock(&self.shared.disk), paths);
@@ -125,7 +130,7 @@ impl Drop for WriteBack {
     fn drop(&mut self) {
         lock(&self.shared.work).is_over = true;
         self.shared.has_work.notify_one();
-        // The directory is somebody else's afterwards.
+        // Join the thread, because another process may lock the directory afterwards.
         drop(self.thread.take().map(JoinHandle::join));
     }
 }
@@ -142,14 +147,17 @@ impl Shared {
     }
 
     fn sync(&self, disk: &mut Disk, mut paths: &[&str]) -> io::Result<()> {
-        // A single file does not wait for the bytes of all others.
+        // The sync of a single file does not wait for the write-back of all others.
         if paths.len() > 1 {
             self.catch_up(disk);
         }
         let began = Instant::now();
         loop {
             if let Some(error) = &disk.failed {
-                return Err(io::Error::new(error.kind(), format!("writing back failed: {error}")));
+                return Err(io::Error::new(
+                    error.kind(),
+                    format!("background write-back failed: {error}"),
+                ));
             }
             let wish = self.lights.wish();
             let is_gentle = wish.is_gentle && !wish.is_pressed && began.elapsed() < GENTLE_TIME_MAX;
@@ -168,8 +176,8 @@ impl Shared {
         }
     }
 
-    /// Writes back until a sync has little left. Writers are to add one byte for two that go; it
-    /// gives up on those that do not keep to that.
+    /// Writes back until little is left for a sync to do. Producers are throttled to one new byte
+    /// for every two written back. Gives up if they exceed that rate.
     fn catch_up(&self, disk: &mut Disk) {
         let at_first = lock(&self.work).backlog.due_bytes() + SLACK_BYTES;
         let mut written = 0;
@@ -192,22 +200,27 @@ impl Shared {
         self.lights.set_behind(work.ceiling_bytes.is_some_and(is_above));
     }
 
-    /// Writes back the next piece, if there is one; its bytes.
+    /// Writes back the next chunk, if any, and returns its size.
     fn write_piece(&self, disk: &mut Disk) -> Option<u64> {
         let wish = self.lights.wish();
         let pieces = if wish.is_gentle || wish.is_steady { 1 } else { PIECES_UNFELT };
         let (path, bytes) = lock(&self.work).backlog.next(pieces * wish.piece_bytes)?;
-        // It may be gone. If it is not, its sync will say what is wrong.
+        // The file may have been removed. If opening it fails for another reason, its sync reports
+        // the error.
         if let Ok(file) = File::open(self.root.join(&*path))
             && let Err(error) = self.in_turn(disk, |disk| (disk.write_out)(&file, &bytes))
         {
-            tracing::error!(%path, %error, "writing back failed");
+            tracing::error!(
+                %path,
+                %error,
+                "background write-back failed; all further syncs will fail"
+            );
             disk.failed.get_or_insert(error);
         }
         Some(bytes.end - bytes.start)
     }
 
-    /// Lets small requests go first, and then gives the disk something to do.
+    /// Yields to small requests, and then runs `work`.
     fn in_turn<T>(&self, disk: &mut Disk, work: impl FnOnce(&Disk) -> T) -> T {
         let came = Instant::now();
         let is_wanted = || {

@@ -1,4 +1,5 @@
-//! Writing back to a disk that tells of each piece, and waits to be told how it ends.
+//! Tests of write-back with a fake disk that reports each chunk and blocks until the test supplies
+//! the result.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -7,7 +8,8 @@ use rustix::io::Errno;
 use super::*;
 use crate::storage::{WIDE_PIECE_BYTES as PIECE, Wish};
 
-/// In this order, so that a piece that waits ends before its thread is waited for.
+/// The field order matters: dropping the channels unblocks a pending chunk before the thread is
+/// joined.
 struct Played {
     ends: Sender<io::Result<()>>,
     asked: Receiver<Range<u64>>,
@@ -16,13 +18,14 @@ struct Played {
 }
 
 impl Played {
-    /// With a file "a", of which so many pieces were written.
+    /// Creates a disk with a file "a" that has this many dirty chunks.
     fn new(pieces: u64) -> Self {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("a"), "").unwrap();
         let ((asks, asked), (ends, ended)) = (channel(), channel());
         let write_out = move |_: &File, bytes: &Range<u64>| {
-            asks.send(bytes.clone()).unwrap_or(());
+            // The test may already have finished.
+            let _ = asks.send(bytes.clone());
             ended.recv_timeout(Duration::from_secs(60)).unwrap_or(Ok(()))
         };
         let write_back = WriteBack::start(folder.path().to_owned(), Box::new(write_out));
@@ -36,7 +39,7 @@ impl Played {
 }
 
 #[test]
-fn a_file_is_written_back_without_a_sync_even_if_small_requests_never_end() {
+fn write_back_progresses_under_constant_small_requests() {
     let disk = Played::new(3);
     let lights = disk.write_back.lights();
     lights.set_wish(Wish { small_waits: true, is_gentle: true, ..lights.wish() });
@@ -47,7 +50,7 @@ fn a_file_is_written_back_without_a_sync_even_if_small_requests_never_end() {
 }
 
 #[test]
-fn a_failure_that_writing_back_was_told_fails_every_later_sync() {
+fn write_back_error_fails_every_later_sync() {
     let disk = Played::new(1);
     disk.ends.send(Err(Errno::NOSPC.into())).unwrap();
     for paths in [&["a", ""][..], &["a"], &[]] {
@@ -56,7 +59,7 @@ fn a_failure_that_writing_back_was_told_fails_every_later_sync() {
 }
 
 #[test]
-fn a_sync_that_is_waited_for_does_not_go_piece_by_piece() {
+fn urgent_sync_skips_chunked_write_back() {
     let disk = Played::new(0);
     let lights = disk.write_back.lights();
     lights.set_wish(Wish { is_steady: false, is_pressed: true, ..lights.wish() });
@@ -66,7 +69,7 @@ fn a_sync_that_is_waited_for_does_not_go_piece_by_piece() {
 }
 
 #[test]
-fn a_gentle_sync_comes_to_its_last_file() {
+fn incremental_sync_reaches_its_last_file() {
     let disk = Played::new(0);
     let lights = disk.write_back.lights();
     lights.set_wish(Wish { is_gentle: true, ..lights.wish() });
@@ -75,7 +78,7 @@ fn a_gentle_sync_comes_to_its_last_file() {
 }
 
 #[test]
-fn a_sync_tells_of_writers_that_outrun_the_disk_and_ends_in_spite_of_them() {
+fn sync_reports_lag_and_completes_despite_fast_writers() {
     let disk = Played::new(4);
     let (write_back, mut end, mut was_behind) = (&disk.write_back, 4 * PIECE, false);
     std::thread::scope(|scope| {

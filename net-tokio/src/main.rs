@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
-/// A broker allocates on one thread what another one frees, and keeps buffers of all sizes for
-/// long: measured against the system's, this one takes a fraction of the memory and less time
-/// (docs/manual/performance.md).
+/// The broker often allocates on one thread and frees on another, and keeps long-lived buffers of
+/// many sizes. With this workload mimalloc uses a fraction of the memory of the system allocator
+/// and is faster (docs/manual/performance.md).
 #[cfg(not(madsim))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -14,7 +14,7 @@ fn main() -> ExitCode {
     verdict_net_tokio::cli::main()
 }
 
-/// The simulated network has no processes; its tests call the library.
+/// `madsim` builds have no command line. Their tests call the library directly.
 #[cfg(madsim)]
 fn main() -> ExitCode {
     ExitCode::FAILURE

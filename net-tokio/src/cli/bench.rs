@@ -1,4 +1,4 @@
-//! `verdict bench`: its options.
+//! The `verdict bench` subcommand.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,49 +10,52 @@ use verdict_torture::local_cluster::{MEMBERS, Plan, unless_interrupted};
 
 use super::{EXIT_CONFIG, EXIT_FAILURE, Failure, entropy, entry};
 
-/// Most brokers that are compared.
+/// The maximum number of brokers to compare.
 const BENCH_TARGETS_MAX: usize = 2;
-/// Longest round, in seconds.
+/// The maximum duration of a round, in seconds.
 const BENCH_SECONDS_MAX: f64 = 3_600.0;
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Address of a broker; given twice, both take turns and their ratios are told
+    /// Broker address. Specify twice to benchmark two brokers alternately and report the ratios
     #[arg(long, value_name = "HOST:PORT", required_unless_present_any = ["brokers", "core"])]
     bootstrap: Vec<String>,
-    /// How one gets in: a client's properties, as Apache Kafka's tools take them
+    /// Client properties file with TLS and SASL settings, as for Kafka's tools
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Process of each broker, in the same order, to tell its processor time and memory
+    /// Process id of each broker, in --bootstrap order, for reporting CPU and memory usage
     #[arg(long, value_name = "PID")]
     pid: Vec<u32>,
-    /// Rounds that count, of which the medians are told
+    /// Number of measured rounds. The median is reported
     #[arg(long, value_name = "N", default_value_t = 3)]
     rounds: u32,
-    /// Length of a round of one workload at one broker, in seconds
+    /// Duration of each round, per workload and broker, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 3.0)]
     seconds: f64,
-    /// Which workloads, by a regular expression; growth-... and beside-... run only when asked for
+    /// Regular expression that selects the workloads. The growth-* and beside-* workloads run only
+    /// if selected explicitly
     #[arg(long, value_name = "REGEX", default_value = "")]
     workloads: regex::Regex,
-    /// Measure the core alone instead, on one thread, without sockets or a disk
+    /// Benchmark only the core state machine, on one thread, without network or disk I/O
     #[arg(long, conflicts_with_all = ["bootstrap", "command_config", "pid"])]
     #[arg(conflicts_with_all = ["brokers", "bucket", "delays_ms", "set"])]
     core: bool,
-    /// Measure clusters of its own with so many members instead; the workloads are commits, idle,
-    /// records and handover
+    /// Start and benchmark a local cluster of N brokers. The workloads are commits, idle, records
+    /// and handover
     #[arg(long, alias = "members", value_name = "N")]
     #[arg(value_parser = value_parser!(u16).range(MEMBERS))]
     #[arg(conflicts_with_all = ["bootstrap", "command_config", "pid", "rounds"])]
     brokers: Option<u16>,
-    /// Their bucket. It gets new folders trial-..., which stay [default: a temporary folder]
+    /// Bucket for --brokers. Data is written under new trial-* prefixes and is not deleted
+    /// [default: a temporary directory]
     #[arg(long, value_name = "BUCKET", conflicts_with = "bootstrap")]
     bucket: Option<String>,
-    /// What is added to each request to the bucket, if its AWS_ENDPOINT is without TLS
+    /// Comma-separated latencies to add to each bucket request. Applies only if AWS_ENDPOINT does
+    /// not use TLS
     #[arg(long, value_name = "MS", conflicts_with = "bootstrap")]
     #[arg(value_delimiter = ',', default_value = "2,20,60")]
     delays_ms: Vec<u16>,
-    /// One setting for the members by its Kafka name; repeatable
+    /// Set a broker property for --brokers. Can be repeated
     #[arg(short = 'o', value_name = "KEY=VALUE", conflicts_with = "bootstrap")]
     set: Vec<String>,
 }
@@ -68,7 +71,7 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
         return done.map_err(|error| Failure::new(EXIT_FAILURE, error));
     }
     if args.bootstrap.len() > BENCH_TARGETS_MAX {
-        return Err(Failure::new(EXIT_CONFIG, "--bootstrap is given at most twice"));
+        return Err(Failure::new(EXIT_CONFIG, "--bootstrap can be specified at most twice"));
     }
     let entry = entry(args.command_config.as_deref())?;
     let mut pids = args.pid.into_iter();
@@ -95,7 +98,8 @@ fn of_members(args: Options, members: u16, round: Duration) -> Result<(), Failur
         workloads: args.workloads,
     };
     if !bench.has_work() {
-        let reason = "--workloads matches none of commits, idle, records and handover";
+        let reason = "--workloads matches no cluster workload; the workloads are commits, idle, records \
+             and handover";
         return Err(Failure::new(EXIT_CONFIG, reason));
     }
     let runtime = tokio::runtime::Runtime::new().map_err(failed)?;

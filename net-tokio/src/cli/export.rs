@@ -1,4 +1,4 @@
-//! `verdict export`: its options.
+//! The `verdict export` subcommand.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -10,13 +10,14 @@ use super::{EXIT_DATA_DIR, Failure};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// The folder to be made, for log.dirs of an Apache Kafka
+    /// Directory to create, for use as Kafka's log.dirs
     #[arg(value_name = "KAFKA_DIR")]
     target: PathBuf,
-    /// A data directory that `verdict serve` has stopped on; nothing in it is changed
+    /// Data directory of a stopped Verdict broker. It is not modified
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// node.id of that Apache Kafka [default: that of the broker that served last]
+    /// node.id of the Kafka broker [default: the id of the broker that last used the data
+    /// directory]
     #[arg(long, value_name = "ID")]
     node_id: Option<i32>,
 }
@@ -25,7 +26,11 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     let Options { target, data, node_id } = args;
     let exported = Export { data, target, node_id }.run()?;
     let (partitions, node_id) = (exported.partitions, exported.node_id);
-    writeln!(std::io::stdout(), "{partitions} partitions, for node.id={node_id}").unwrap_or(());
+    // A closed stdout must not change the exit code.
+    let _ = writeln!(
+        std::io::stdout(),
+        "exported {partitions} partitions; start Kafka with node.id={node_id}"
+    );
     Ok(())
 }
 

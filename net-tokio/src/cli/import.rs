@@ -1,4 +1,4 @@
-//! `verdict import`: its options.
+//! The `verdict import` subcommand.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -11,19 +11,19 @@ use super::{EXIT_DATA_DIR, EXIT_FAILURE, Failure};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Folders of log.dirs, and that of metadata.log.dir; nothing in them is changed
+    /// Kafka's log.dirs directories and its metadata.log.dir. They are not modified
     #[arg(value_name = "KAFKA_DIR", required_unless_present = "bucket")]
     sources: Vec<PathBuf>,
-    /// In their place: the bucket of several brokers, all of which have stopped
+    /// Import from the bucket of a Verdict cluster instead. All of its brokers must be stopped
     #[arg(long, value_name = "BUCKET", conflicts_with_all = ["sources", "check", "allow_missing"])]
     bucket: Option<String>,
-    /// The data directory to be made
+    /// Data directory to create
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Compare both record for record; of a directory that is made already, only compare
+    /// Compare source and target record by record. If the import is already complete, only compare
     #[arg(long)]
     check: bool,
-    /// Begin partitions empty that no folder has; else they are not served
+    /// Create partitions that are in no source directory as empty, instead of leaving them offline
     #[arg(long)]
     allow_missing: bool,
 }
@@ -34,9 +34,13 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
         Some(bucket) => move_out(&bucket, &data)?,
         None => Import { sources, target: data, allows_missing: allow_missing, check }.run()?,
     };
-    write!(std::io::stdout(), "{report}").unwrap_or(());
+    // A closed stdout must not change the exit code.
+    let _ = write!(std::io::stdout(), "{report}");
     if report.differs() {
-        return Err(Failure::new(EXIT_FAILURE, "the two are not the same"));
+        return Err(Failure::new(
+            EXIT_FAILURE,
+            "check failed: the data directory does not match the source",
+        ));
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `verdict manuals`: man pages and shell completions, made from the command line itself.
+//! The `verdict manuals` subcommand, which generates man pages and shell completions from the
+//! command-line definition.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +10,7 @@ use clap_complete::Shell;
 
 use super::{Cli, EXIT_FAILURE, Failure};
 
-/// Where shells look for completions below a prefix such as `/usr` or `~/.local`.
+/// The completion file of each shell, relative to a prefix such as `/usr` or `~/.local`.
 const COMPLETIONS: [(Shell, &str); 3] = [
     (Shell::Bash, "share/bash-completion/completions/verdict"),
     (Shell::Zsh, "share/zsh/site-functions/_verdict"),
@@ -18,14 +19,22 @@ const COMPLETIONS: [(Shell, &str); 3] = [
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Folder that has `share`, as /usr/local and ~/.local do; made when absent
+    /// Installation prefix, such as /usr/local or ~/.local. Files are written to PREFIX/share,
+    /// which is created if necessary
     #[arg(value_name = "PREFIX")]
     prefix: PathBuf,
 }
 
 pub(super) fn run(Options { prefix }: Options) -> Result<(), Failure> {
-    write(&prefix)
-        .map_err(|error| Failure::new(EXIT_FAILURE, format_args!("{}: {error}", prefix.display())))
+    write(&prefix).map_err(|error| {
+        Failure::new(
+            EXIT_FAILURE,
+            format_args!(
+                "failed to write man pages and completions to {}: {error}",
+                prefix.display()
+            ),
+        )
+    })
 }
 
 fn write(prefix: &Path) -> io::Result<()> {
@@ -37,6 +46,6 @@ fn write(prefix: &Path) -> io::Result<()> {
     }
     let pages = prefix.join("share/man/man1");
     fs::create_dir_all(&pages)?;
-    // The pages of `verdict help VERB` would say what those of the verbs do.
+    // Pages for `verdict help SUBCOMMAND` would duplicate those of the subcommands.
     clap_mangen::generate_to(Cli::command().disable_help_subcommand(true), pages)
 }

@@ -1,4 +1,4 @@
-//! `verdict mirror`: its options.
+//! The `verdict mirror` subcommand.
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -12,21 +12,21 @@ use verdict_transport::clock::wall_ms;
 use super::serve::obey_signals;
 use super::{EXIT_DATA_DIR, EXIT_FAILURE, Failure, entry};
 
-/// How often progress is told.
+/// The interval between progress lines.
 const PROGRESS_EVERY_MS: i64 = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// A broker of the cluster that is to be copied
+    /// Address of a broker in the source cluster
     #[arg(long, value_name = "HOST:PORT")]
     from: String,
-    /// How one gets into it: a client's properties, as Apache Kafka's tools take them
+    /// Client properties file with TLS and SASL settings, as for Kafka's tools
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// The data directory to be made; one that was cut off goes on
+    /// Data directory to create. An interrupted mirror resumes where it stopped
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// End as soon as nothing is missing, without waiting for SIGINT or SIGTERM
+    /// Finish as soon as the mirror has caught up, without waiting for SIGINT or SIGTERM
     #[arg(long)]
     once: bool,
 }
@@ -49,11 +49,13 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
             told_ms = wall_ms();
             let mut stderr = std::io::stderr();
             let end = if stderr.is_terminal() { "   \r" } else { "\n" };
-            write!(stderr, "{partitions} partitions, {behind} offsets behind{end}").unwrap_or(());
+            // Progress output is best effort.
+            let _ = write!(stderr, "mirroring {partitions} partitions, total lag {behind}{end}");
         };
         mirror.run(is_over, tell).await.map_err(Failure::from)
     })?;
-    write!(std::io::stdout(), "{report}").unwrap_or(());
+    // A closed stdout must not change the exit code.
+    let _ = write!(std::io::stdout(), "{report}");
     Ok(())
 }
 

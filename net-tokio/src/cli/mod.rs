@@ -1,4 +1,4 @@
-//! The command line: its verbs, each in a file of its own, and exit codes.
+//! Command-line parsing and exit codes. Each subcommand has its own module.
 
 mod bench;
 mod export;
@@ -24,69 +24,72 @@ use verdict_server::server::ServeError;
 use verdict_server::storage::DataDirError;
 pub(crate) use verdict_transport::entropy::entropy;
 
-/// Exit code of a failure that has none of its own.
+/// Exit code for any failure that has no specific code.
 pub const EXIT_FAILURE: u8 = 1;
-/// Exit code of a wrong command line, settings file or setting.
+/// Exit code for an invalid command line or configuration.
 pub const EXIT_CONFIG: u8 = 2;
-/// Exit code when the address is taken or cannot be listened on.
+/// Exit code when an address is in use or cannot be bound.
 pub const EXIT_ADDRESS: u8 = 3;
-/// Exit code when another broker has the data directory, or it cannot be used.
+/// Exit code when the data directory is locked by another process or is unusable.
 pub const EXIT_DATA_DIR: u8 = 4;
-/// Exit code of `torture` when the broker broke its word.
+/// Exit code when `torture` finds a violated guarantee.
 pub const EXIT_VIOLATION: u8 = 5;
-/// Exit code after a second signal.
+/// Exit code when a second signal forces an immediate exit.
 pub const EXIT_SECOND_SIGNAL: u8 = 130;
 
-/// Kafka-compatible, exactly-once broker. Without a verb it serves.
+/// Kafka-compatible, exactly-once broker. Runs `serve` if no subcommand is given.
 #[derive(Debug, Parser)]
 #[command(name = "verdict", version)]
-#[command(after_help = "Exit codes: 0 stopped cleanly, 1 failed, 2 bad command line or settings, \
-    3 address in use, 4 data directory in use, 5 torture found a violation, 127 to 129 rehearse found \
-    something, 130 stopped at once by a second signal.")]
+#[command(
+    after_help = "Exit codes: 0 success or clean shutdown, 1 failure, 2 invalid command line or \
+     configuration, 3 address in use, 4 data directory in use or unusable, 5 torture found a \
+     violation, 127 to 129 rehearse found a failure, 130 forced exit after a second signal."
+)]
 struct Cli {
     #[command(subcommand)]
-    verb: Option<Verb>,
+    command: Option<Command>,
     #[command(flatten)]
     serve: serve::Flags,
-    /// How much to log, to stderr: error, warn, info, debug, trace, or target=level,...
+    /// Log level (error, warn, info, debug, trace), or a list of target=level pairs. Logs go to
+    /// stderr
     #[arg(long, global = true, value_name = "LEVEL", default_value = "info")]
     log: Targets,
-    /// How a line of the log is written
+    /// Log output format
     #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t)]
     log_format: Format,
 }
 
-/// The verbs: for each its words for `--help`, and the file below `cli/` that has its `Options`
-/// and runs it.
-macro_rules! verbs {
-    ($($verb:ident($file:ident): $about:literal,)*) => {
+/// Defines the subcommands. Each entry has the module below `cli/` that provides its `Options` and
+/// `run`, and its `--help` summary.
+macro_rules! subcommands {
+    ($($variant:ident($file:ident): $about:literal,)*) => {
         #[derive(Debug, Subcommand)]
-        enum Verb {
-            $(#[command(about = $about)] $verb($file::Options),)*
+        enum Command {
+            $(#[command(about = $about)] $variant($file::Options),)*
         }
 
-        impl Verb {
+        impl Command {
             fn run(self) -> Result<(), Failure> {
                 match self {
-                    $(Self::$verb(options) => $file::run(options),)*
+                    $(Self::$variant(options) => $file::run(options),)*
                 }
             }
         }
     };
 }
 
-verbs! {
-    Serve(serve): "Serve until SIGINT or SIGTERM (the default)",
-    Import(import): "Make a data directory out of those of a stopped Apache Kafka",
-    Mirror(mirror): "Copy a running cluster, offsets and groups too, until its clients have stopped",
-    Export(export): "Make a folder that Apache Kafka opens out of a data directory",
-    Rehearse(rehearse): "Run a test of yours once for every point where something can go wrong",
-    Torture(torture): "Kill a broker again and again under transactional load, and judge what clients saw",
-    Bench(bench): "Measure a broker, alone or beside another one",
-    Manuals(man_pages): "Write man pages, and completions for bash, zsh and fish",
+subcommands! {
+    Serve(serve): "Run the broker until SIGINT or SIGTERM (the default)",
+    Import(import): "Create a data directory from the log directories of a stopped Kafka cluster",
+    Mirror(mirror): "Copy a running Kafka cluster into a data directory, preserving offsets and groups",
+    Export(export): "Convert a data directory into an Apache Kafka log directory",
+    Rehearse(rehearse): "Run your test repeatedly, injecting a fault at a different point in each run",
+    Torture(torture): "Kill a broker repeatedly under transactional load and check the client history",
+    Bench(bench): "Benchmark a broker, or compare two brokers",
+    Manuals(man_pages): "Generate man pages and shell completions for bash, zsh and fish",
 }
 
-/// What ends the command.
+/// A fatal error, with the exit code and the message to print.
 #[derive(Debug)]
 struct Failure {
     code: u8,
@@ -115,31 +118,31 @@ impl From<ServeError> for Failure {
     }
 }
 
-/// How a command gets into other brokers.
+/// Loads the client TLS and SASL configuration from the `--command-config` file, if there is one.
 fn entry(command_config: Option<&Path>) -> Result<Entry, Failure> {
     let read = command_config.map(Entry::read).transpose();
     Ok(read.map_err(|reason| Failure::new(EXIT_CONFIG, reason))?.unwrap_or_default())
 }
 
-/// Runs the command line of this process.
+/// Parses the command line, runs the subcommand and returns the exit code.
 #[must_use]
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     logging::start(cli.log, cli.log_format);
-    let done = match cli.verb {
+    let done = match cli.command {
         Some(_) if cli.serve != serve::Flags::default() => Err(Failure::new(
             EXIT_CONFIG,
-            "options go after the verb; only --log and --log-format may go before it",
+            "options must follow the subcommand; only --log and --log-format can precede it",
         )),
-        Some(verb) => verb.run(),
+        Some(command) => command.run(),
         None => serve::run(cli.serve.into()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(Failure { code, message }) => {
             let mut stderr = std::io::stderr();
-            // Without a stderr there is nobody to tell.
-            writeln!(stderr, "verdict: {message}").unwrap_or(());
+            // If stderr is closed, there is nowhere to report the error.
+            let _ = writeln!(stderr, "verdict: {message}");
             ExitCode::from(code)
         }
     }
@@ -152,17 +155,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn no_verb_means_serve() {
+    fn default_subcommand_is_serve() {
         let cli = Cli::parse_from(["verdict", "--listen", "h:1", "-o", "a=1", "-o", "b=2"]);
-        assert!(cli.verb.is_none());
+        assert!(cli.command.is_none());
         assert_eq!(cli.serve.listen.as_deref(), Some("h:1"));
         assert_eq!(cli.serve.set, ["a=1", "b=2"]);
         let cli = Cli::parse_from(["verdict", "serve", "--ephemeral", "--log", "debug"]);
-        assert!(matches!(cli.verb, Some(Verb::Serve(args)) if args.flags.ephemeral));
+        assert!(matches!(cli.command, Some(Command::Serve(args)) if args.flags.ephemeral));
     }
 }

@@ -1,4 +1,4 @@
-//! `verdict rehearse`: its options, its progress and its last words.
+//! The `verdict rehearse` subcommand.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -16,59 +16,60 @@ use verdict_testkit::rehearse::{Outcome, Plan, Rehearsal, Report, Schedule};
 use super::serve::obey_signals;
 use super::{EXIT_CONFIG, EXIT_FAILURE, Failure};
 
-/// Exit codes of findings, as the simulator's: a command that failed, one that hung, and one that was not
-/// exactly-once.
+/// The exit codes for a command that failed, hung, or violated exactly-once processing. They match
+/// the simulator's.
 const FAILED: u8 = 127;
 const HUNG: u8 = 128;
 const BROKEN: u8 = 129;
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// A topic that the program reads; repeatable
+    /// Input topic of the application. Can be repeated
     #[arg(long, value_name = "TOPIC", required = true)]
     from: Vec<String>,
-    /// A topic that it writes, one record for each that it reads; repeatable
+    /// Output topic, to which the application writes one record per input record. Can be repeated
     #[arg(long, value_name = "TOPIC", required = true)]
     to: Vec<String>,
-    /// What both have in common: key, header:NAME, json:FIELD, or count
+    /// How to match input and output records: key, header:NAME, json:FIELD, or count
     #[arg(long = "match", value_name = "BY", default_value = "key")]
     by: By,
-    /// For how long, such as 90s, 10m or 2h; a finding at the end is still repeated
+    /// Time limit, such as 90s, 10m or 2h. A violation found near the end is still reproduced
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time)]
     time: Duration,
-    /// Runs at most, without those that repeat a finding
+    /// Maximum number of runs, excluding those that reproduce a violation
     #[arg(long, value_name = "N", default_value_t = u64::MAX, hide_default_value = true)]
     runs: u64,
-    /// Runs beside each other
+    /// Number of runs to execute in parallel
     #[arg(long, value_name = "N", default_value_t = 1)]
     jobs: usize,
-    /// End after so many findings
+    /// Stop after this many violations
     #[arg(long, alias = "findings", value_name = "N", default_value_t = 10)]
     violations: usize,
-    /// After how long a run is stuck [default: 60s and five times what it takes without faults]
+    /// Time after which a run is considered hung [default: 60s plus five times the duration of a
+    /// run without faults]
     #[arg(long, value_name = "TIME", value_parser = time)]
     hang: Option<Duration>,
-    /// Start the command again when it fails, so many times, as a supervisor would
+    /// Restart the command up to N times if it fails, as a supervisor would
     #[arg(long, value_name = "N", default_value_t = 0)]
     restarts: u32,
-    /// Draws the schedules with several faults
+    /// Random seed for the schedules that combine several faults
     #[arg(long, value_name = "N", default_value_t = 0)]
     seed: u64,
-    /// Where findings are saved
+    /// Directory in which to save violations
     #[arg(long, value_name = "DIR", default_value = ".")]
     save: PathBuf,
-    /// Run what was found once more
+    /// Replay a saved violation
     #[arg(long, value_name = "FILE")]
     replay: Option<PathBuf>,
-    /// One setting for the broker by its Kafka name; repeatable
+    /// Set a broker property. Can be repeated
     #[arg(short = 'o', value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// The program: it finds an empty broker in KAFKA_BOOTSTRAP_SERVERS
+    /// Command to run. KAFKA_BOOTSTRAP_SERVERS is set to the address of an empty broker
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
-/// A time with its unit.
+/// Parses a duration with a unit, such as `90s`.
 fn time(text: &str) -> Result<Duration, String> {
     let at = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(at);
@@ -76,18 +77,30 @@ fn time(text: &str) -> Result<Duration, String> {
         "s" => 1,
         "m" => 60,
         "h" => 3_600,
-        _ => return Err("it has a unit: 90s, 10m or 2h".to_owned()),
+        _ => {
+            return Err(
+                "expected a duration with the unit s, m or h, such as 90s, 10m or 2h".to_owned()
+            );
+        }
     };
-    let number: u64 = number.parse().map_err(|_| "it begins with a number".to_owned())?;
-    number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(|| "it is too long".to_owned())
+    let number: u64 =
+        number.parse().map_err(|_| "expected a whole number before the unit".to_owned())?;
+    number
+        .checked_mul(seconds)
+        .map(Duration::from_secs)
+        .ok_or_else(|| "the duration is too large".to_owned())
 }
 
 pub(super) fn run(options: Options) -> Result<(), Failure> {
     let failed = |error: std::io::Error| Failure::new(EXIT_FAILURE, error);
     std::fs::create_dir_all(&options.save).map_err(failed)?;
     let replayed = options.replay.as_ref().map(|file| {
-        let refused =
-            |error| Failure::new(EXIT_CONFIG, format_args!("{}: {error}", file.display()));
+        let refused = |error| {
+            Failure::new(
+                EXIT_CONFIG,
+                format_args!("failed to read replay file {}: {error}", file.display()),
+            )
+        };
         Schedule::read(file).map_err(refused)
     });
     let replayed = replayed.transpose()?;
@@ -108,14 +121,20 @@ pub(super) fn run(options: Options) -> Result<(), Failure> {
         save: options.save,
         seed: options.seed,
         findings_max: options.violations.max(1),
-        tell: |line| writeln!(std::io::stderr(), "{line}").unwrap_or(()),
+        tell: |line| {
+            // Progress output is best effort.
+            let _ = writeln!(std::io::stderr(), "{line}");
+        },
     };
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(failed)?;
     let report = runtime.block_on(async {
         match obey_signals(stop) {
             Ok(signals) => drop(tokio::spawn(signals)),
-            Err(error) => tracing::warn!(%error, "signals end it at once"),
+            Err(error) => tracing::warn!(
+                %error,
+                "failed to install signal handlers; a signal will end the process immediately"
+            ),
         }
         match &replayed {
             Some(schedule) => rehearsal.replay(schedule).await,
@@ -143,20 +162,24 @@ fn tell(report: &Report) -> Result<(), Failure> {
     let Report { runs, unstruck, findings, is_stopped, error } = report;
     let unstruck = match unstruck {
         0 => String::new(),
-        some => format!("; in {some} not all faults came up"),
+        some => format!("; in {some} of them, not all faults fired"),
     };
     let stopped = if *is_stopped { ", stopped" } else { "" };
     let mut text = format!("{runs} runs{stopped}{unstruck}\n");
     for finding in findings {
         text += &format!("\n{}\n", finding.what);
         if finding.file.components().next().is_some() {
-            text += &format!("  again: verdict rehearse --replay {} …\n", finding.file.display());
+            text += &format!(
+                "  to reproduce: verdict rehearse --replay {} …\n",
+                finding.file.display()
+            );
         }
     }
     if let Some(error) = error {
-        text += &format!("\nended before its time: {error}\n");
+        text += &format!("\nstopped early: {error}\n");
     }
-    stdout.write_all(text.as_bytes()).unwrap_or(());
+    // A closed stdout must not change the exit code.
+    let _ = stdout.write_all(text.as_bytes());
     let code = findings.iter().map(|finding| match finding.outcome {
         Outcome::Fine => 0,
         Outcome::Failed(_) => FAILED,
@@ -168,7 +191,7 @@ fn tell(report: &Report) -> Result<(), Failure> {
             Some(error) => Err(Failure::new(EXIT_FAILURE, error)),
             None => Ok(()),
         },
-        Some(code) => Err(Failure::new(code, format_args!("{} found", findings.len()))),
+        Some(code) => Err(Failure::new(code, format_args!("violations found: {}", findings.len()))),
     }
 }
 
@@ -177,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_has_a_unit() {
+    fn duration_requires_a_unit() {
         assert_eq!(time("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(time("10m"), Ok(Duration::from_secs(600)));
         for bad in ["", "10", "m", "1d", "1.5h", "99999999999999999999h", "18446744073709551615h"] {

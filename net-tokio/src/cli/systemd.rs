@@ -1,4 +1,4 @@
-//! Tells systemd how far the broker is, for a unit with `Type=notify`; sd_notify(3) has the words.
+//! Reports the broker's state to systemd, for units with `Type=notify`. See sd_notify(3).
 
 use std::ffi::OsStr;
 use std::io;
@@ -6,27 +6,27 @@ use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr as Address, UnixDatagram};
 
-/// Clients are served at `address`.
+/// Reports that the broker is serving clients at `address`.
 pub(crate) fn serving(address: SocketAddr) {
-    tell(&format!("READY=1\nSTATUS=Serves clients on {address}"));
+    tell(&format!("READY=1\nSTATUS=Serving clients on {address}"));
 }
 
-/// The broker was asked to stop.
+/// Reports that the broker is shutting down.
 pub(crate) fn stopping() {
     tell("STOPPING=1\nSTATUS=Stopping");
 }
 
-/// Without `NOTIFY_SOCKET` nobody wants to know.
+/// Sends a notification. Does nothing if `NOTIFY_SOCKET` is not set.
 fn tell(news: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&socket, news) {
-        tracing::warn!(%error, ?socket, "systemd could not be told how far the broker is");
+        tracing::warn!(%error, ?socket, "failed to notify systemd");
     }
 }
 
 fn send(socket: &OsStr, news: &str) -> io::Result<()> {
     let address = match socket.as_bytes() {
-        // A name of the kernel's, without a file.
+        // A socket in the abstract namespace.
         #[cfg(target_os = "linux")]
         [b'@', name @ ..] => {
             use std::os::linux::net::SocketAddrExt;

@@ -1,4 +1,4 @@
-//! `verdict torture`: its options and its last line.
+//! The `verdict torture` subcommand.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -14,30 +14,33 @@ use super::{EXIT_CONFIG, EXIT_FAILURE, EXIT_VIOLATION, Failure};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// How often the broker is killed
+    /// Number of times to kill the broker
     #[arg(long, value_name = "N", default_value_t = 10)]
     rounds: u32,
-    /// How many transactional producers run beside each other
+    /// Number of concurrent transactional producers
     #[arg(long, value_name = "N", default_value_t = 4)]
     producers: u16,
-    /// Longest life of the broker between two kills, in ms
+    /// Maximum uptime of the broker between kills, in ms
     #[arg(long, alias = "life-ms", value_name = "MS", default_value_t = 600)]
     uptime_ms: u64,
-    /// One setting for the broker by its Kafka name; repeatable
+    /// Set a broker property. Can be repeated
     #[arg(short = 'o', value_name = "KEY=VALUE", conflicts_with = "bootstrap")]
     set: Vec<String>,
-    /// A broker that is there already, of whatever make, instead of one of its own. It must be yours: it
-    /// gets a new topic, and load. Of a cluster name several, with commas between them
+    /// Test an existing Kafka-compatible broker instead of starting one. Use only a broker that you
+    /// own: the test creates a topic and generates load. For a cluster, separate the addresses with
+    /// commas
     #[arg(long, value_name = "HOST:PORT", group = "external")]
     bootstrap: Option<String>,
-    /// A cluster of its own with so many members over one bucket, instead of one broker
+    /// Start a local cluster of N brokers that share a bucket, instead of a standalone broker
     #[arg(long, alias = "members", value_name = "N", conflicts_with = "bootstrap")]
     #[arg(value_parser = value_parser!(u16).range(MEMBERS))]
     brokers: Option<u16>,
-    /// Their bucket. It gets a new folder trial-..., which stays [default: a temporary folder]
+    /// Bucket for --brokers. Data is written under a new trial-* prefix and is not deleted
+    /// [default: a temporary directory]
     #[arg(long, value_name = "BUCKET", requires = "brokers", group = "external")]
     bucket: Option<String>,
-    /// How they die, in turn, with commas between [default: in all ways that the bucket allows]
+    /// Comma-separated faults to inject in rotation [default: all that are possible with the
+    /// bucket]
     #[arg(
         long,
         alias = "deaths",
@@ -46,20 +49,21 @@ pub(super) struct Options {
         value_delimiter = ','
     )]
     faults: Vec<Death>,
-    /// The command that kills what --bootstrap or --bucket names; without one it lives
+    /// Command that kills the broker at --bootstrap or the object store at --bucket. Without it,
+    /// that service is not killed
     #[arg(long, value_name = "COMMAND", requires = "external", requires = "start")]
     kill: Option<String>,
-    /// The command that starts it again, on the same data
+    /// Command that restarts the killed service with the same data
     #[arg(long, value_name = "COMMAND", requires = "kill")]
     start: Option<String>,
-    /// Writes what the clients saw into a file of JSON lines
+    /// Write the client history to this file as JSON Lines
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 }
 
 pub(super) fn run(args: Options) -> Result<(), Failure> {
     if args.brokers.is_some() && args.producers == 0 {
-        return Err(Failure::new(EXIT_CONFIG, "--brokers needs a producer at least"));
+        return Err(Failure::new(EXIT_CONFIG, "--brokers requires --producers to be at least 1"));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -77,9 +81,12 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     let kills = if args.bootstrap.is_some() && deaths.is_none() { 0 } else { args.rounds };
     let unwritable = |error: std::io::Error| {
         let path = args.history.as_deref().unwrap_or(Path::new(""));
-        Failure::new(EXIT_FAILURE, format_args!("{}: {error}", path.display()))
+        Failure::new(
+            EXIT_FAILURE,
+            format_args!("failed to write history file {}: {error}", path.display()),
+        )
     };
-    // Before the run: a violation must not be lost for want of a file.
+    // Create the file before the run, so that a bad path cannot lose the history of a violation.
     let history = args.history.as_ref().map(File::create).transpose().map_err(unwritable)?;
     let recorder = Recorder::default();
     let done = if let Some(count) = args.brokers {
@@ -92,19 +99,21 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
         let there = args.bootstrap.map(|address| There { address, deaths });
         let done =
             runtime.block_on(verdict_torture::run_recorded(&torture, there.as_ref(), &recorder));
-        done.map(|summary| format!("{kills} kills survived: {summary}"))
+        done.map(|summary| format!("survived {kills} kills: {summary}"))
     };
     let written = history.map_or(Ok(()), |file| recorder.write(BufWriter::new(file)));
     match done {
         Ok(report) => {
             let mut stdout = std::io::stdout();
-            writeln!(stdout, "{report}").unwrap_or(());
+            // A closed stdout must not change the exit code.
+            let _ = writeln!(stdout, "{report}");
             written.map_err(unwritable)
         }
         Err(error) => {
             let code = if error.is_violation() { EXIT_VIOLATION } else { EXIT_FAILURE };
             match error {
-                // It names the member or the client, and is seldom about starting a process.
+                // In a cluster this error already names the broker or client, and is rarely about
+                // starting a process, so omit the wrapper's message.
                 TortureError::Process(error) if args.brokers.is_some() => {
                     Err(Failure::new(code, error))
                 }

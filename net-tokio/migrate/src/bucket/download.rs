@@ -1,4 +1,5 @@
-//! A bucket that all members have left becomes the data directory of one broker.
+//! Downloads a bucket into the data directory of a standalone broker. All brokers must have left
+//! the cluster.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use super::{MoveFailure, Patient};
 use crate::import::{Metadata, Progress, Report, Target, Way};
 use crate::mirror::Copy;
 
-/// Makes a data directory of all that a bucket holds.
+/// Creates a data directory at `root` from the contents of `bucket`.
 pub fn move_out(bucket: &str, root: &Path) -> Result<Report, MoveFailure> {
     let patient = Patient::open(bucket)?;
     let Departure { metadata: kafka, logs, leader_epoch, next_key } =
@@ -25,9 +26,10 @@ pub fn move_out(bucket: &str, root: &Path) -> Result<Report, MoveFailure> {
         progress.next_log();
     }
     if patient.read(&BucketOp::look_for(next_key))?.is_some() {
-        return Err(
-            patient.refusal("was joined while it was read: stop its members, and begin again")
-        );
+        return Err(patient.refusal(
+            "a broker joined the cluster during the import; stop all brokers and run the \
+                 import again",
+        ));
     }
     let metadata = Metadata { cluster_id: kafka.cluster_id().to_owned(), kafka, node_id: 1 };
     copies.push(target.write_metadata(&metadata, leader_epoch)?);
@@ -48,8 +50,9 @@ fn copy(
         copy.take(bytes)?;
         if copy.next_offset() != *end {
             let (topic, key) = (&log.topic, read.key());
-            return Err(patient
-                .refusal(format_args!("lacks records of {topic}: {key} is missing or damaged")));
+            return Err(patient.refusal(format_args!(
+                "records of {topic} are missing: object {key} does not exist or is corrupt"
+            )));
         }
     }
     let tail: Vec<_> = log.tail.iter().flat_map(verdict_core::batch::StoredBatch::parts).collect();

@@ -1,6 +1,8 @@
-//! From one broker to many, and back: a data directory into a bucket, and a bucket into a new directory.
+//! Migrates between a standalone broker and a cluster: uploads a data directory to a bucket, or
+//! downloads a bucket into a new data directory.
 //!
-//! Neither way deletes or changes a record where it comes from, and either may be cut off and begun again.
+//! Neither direction deletes or changes records at the source, and both can be interrupted and
+//! restarted.
 
 mod download;
 mod upload;
@@ -18,20 +20,21 @@ pub use self::upload::move_in;
 use crate::export::ExportFailure;
 use crate::import::ImportFailure;
 
-/// How long the bucket may give no sign of life.
+/// The timeout for a bucket request that makes no progress.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How often an operation is tried, and the first pause; it doubles.
+/// The maximum number of attempts per operation. The backoff starts at [`PAUSE`] and doubles after
+/// each attempt.
 const TRIES: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Why nothing has moved.
+/// An error from uploading to or downloading from a bucket.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveFailure {
-    /// The bucket is not reached, or holds what it must not.
+    /// The bucket is unreachable, or its contents do not allow the migration.
     #[error("{0}")]
     Bucket(String),
     /// The bucket could not be downloaded.
-    #[error("nothing is taken out of the bucket: {0}")]
+    #[error("failed to import from the bucket: {0}")]
     Departure(#[from] DepartureError),
     /// The source directory could not be read.
     #[error(transparent)]
@@ -41,7 +44,7 @@ pub enum MoveFailure {
     Files(#[from] ImportFailure),
 }
 
-/// A bucket that is waited for.
+/// A blocking bucket client that retries failed operations.
 struct Patient {
     bucket: Bucket,
     runtime: Runtime,
@@ -49,7 +52,7 @@ struct Patient {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "a move runs before any server does, and has its thread to itself"
+    reason = "a migration runs before the server starts, so it may block its thread"
 )]
 impl Patient {
     fn open(name: &str) -> Result<Self, MoveFailure> {
@@ -59,7 +62,7 @@ impl Patient {
     }
 
     fn refusal(&self, why: impl std::fmt::Display) -> MoveFailure {
-        MoveFailure::Bucket(format!("the bucket {} {why}", self.bucket.name()))
+        MoveFailure::Bucket(format!("bucket {}: {why}", self.bucket.name()))
     }
 
     fn perform(&self, op: &BucketOp) -> Result<BucketOutcome, MoveFailure> {
@@ -68,7 +71,7 @@ impl Patient {
             match self.runtime.block_on(self.bucket.perform(op.clone())) {
                 Ok(outcome) => return Ok(outcome),
                 Err(trouble) if trouble.is_lasting(op.name()) || failures + 1 == TRIES => {
-                    return Err(self.refusal(format_args!("cannot be used: {trouble}")));
+                    return Err(self.refusal(format_args!("request failed: {trouble}")));
                 }
                 Err(_) => std::thread::sleep(PAUSE * (1 << failures)),
             }
@@ -80,7 +83,8 @@ impl Patient {
         self.perform(op).map(BucketOutcome::into_bytes)
     }
 
-    /// Returns when there is an object of that name, whosever it is.
+    /// Sends a conditional PUT and returns once the key exists, regardless of which writer created
+    /// it.
     fn create(&self, op: &BucketOp) -> Result<(), MoveFailure> {
         let look = BucketOp::look_for(op.key().to_owned());
         for _ in 0..TRIES {
@@ -89,6 +93,9 @@ impl Patient {
             }
             std::thread::sleep(PAUSE);
         }
-        Err(self.refusal(format_args!("neither creates {} nor has it", op.key())))
+        Err(self.refusal(format_args!(
+            "failed to create {}: the conditional PUT was rejected, but the object does not exist",
+            op.key()
+        )))
     }
 }

@@ -1,8 +1,10 @@
-//! The data directory of a broker that was alone becomes the beginning of a cluster.
+//! Uploads the data directory of a standalone broker to a bucket, as the initial state of a new
+//! cluster.
 //!
-//! The directory gets a mark before the cluster is founded, with the number that the founding object will
-//! have. So nobody serves it alone by mistake, and each later start can tell that this bucket is where it
-//! went. Its files stay until the operator deletes them.
+//! Before the cluster's first metadata object is created, the nonce of that object is written to a
+//! marker file in the directory. The marker prevents starting a standalone broker on the directory
+//! by mistake, and lets later starts verify that the data was uploaded to this bucket. The original
+//! files remain until the operator deletes them.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -20,11 +22,12 @@ use super::{MoveFailure, Patient};
 use crate::export::{ExportFailure, Stopped, source_of};
 use crate::import::{FileBatches, ImportFailure, Progress, Way, sync_folder, write_synced};
 
-/// The member's cache, in a directory that has moved. It is there once the move is over.
+/// The subdirectory that the broker uses as its cache after the upload. It exists only once the
+/// upload is complete.
 const CACHE: &str = "cache";
 
-/// Moves a directory into a bucket, if it is a broker's and has not moved yet. Gives back the folder that
-/// is to be the member's cache.
+/// Uploads `root` to `bucket` if it is a standalone broker's data directory that has not been
+/// uploaded yet. Returns the directory to use as the broker's cache.
 pub fn move_in(root: &Path, bucket: &str) -> Result<PathBuf, MoveFailure> {
     let (mark, cache) = (root.join(MOVED), root.join(CACHE));
     let before = match fs::read_to_string(&mark) {
@@ -42,13 +45,15 @@ pub fn move_in(root: &Path, bucket: &str) -> Result<PathBuf, MoveFailure> {
     let founder = || patient.read(&BucketOp::Get { key: founding_key() });
     let mut text = before.clone().unwrap_or_default();
     if founder()?.is_none() {
-        tracing::info!("{} moves into {bucket}", root.display());
+        tracing::info!(dir = %root.display(), %bucket, "uploading the data directory to the bucket");
         let nonce = entropy().map_err(ImportFailure::io(root))?;
         let founding = bring(&source, root, &patient, nonce)?;
-        // What a move that was cut off has sent may still arrive, and is as good.
+        // Keep the earlier nonces: the PUT of an interrupted upload may still succeed, and is
+        // equally valid.
         text.push_str(&format!("{nonce:032x} {bucket}\n"));
         if cache.exists() {
-            // Of an earlier move that was taken back; anything else is refused.
+            // Left over from an earlier migration that was reverted. `open_cache` rejects anything
+            // that is not a cache.
             drop(DataDir::open_cache(&cache).map_err(ExportFailure::from)?);
             fs::remove_dir_all(&cache).map_err(ImportFailure::io(&cache))?;
         }
@@ -62,20 +67,22 @@ pub fn move_in(root: &Path, bucket: &str) -> Result<PathBuf, MoveFailure> {
             fs::remove_file(&mark).map_err(ImportFailure::io(&mark))?;
         }
         return Err(patient.refusal(format_args!(
-            "holds a cluster already, and {} the data of another. They can move only into a bucket that \
-             nobody has served; to join this cluster, name an empty data directory",
+            "already contains a cluster, and {} contains the data of a different one; \
+                 upload the data to an unused bucket, or specify an empty data directory to join \
+                 this cluster",
             root.display()
         )));
     }
     fs::create_dir(&cache).map_err(ImportFailure::io(&cache))?;
-    let (partitions, root) = (source.logs.len(), root.display());
     tracing::info!(
-        "{partitions} partitions are in the bucket; their folders in {root} may be deleted"
+        partitions = source.logs.len(),
+        dir = %root.display(),
+        "upload complete; the partition directories in the data directory can be deleted"
     );
     Ok(cache)
 }
 
-/// Writes all logs; what founds the cluster with them.
+/// Uploads all logs and the checkpoint. Returns the conditional PUT that creates the cluster.
 fn bring(
     source: &Stopped,
     root: &Path,
@@ -107,8 +114,8 @@ fn bring(
     Ok(founding)
 }
 
-/// The producers at a log's end. Without a snapshot that is whole they follow from the batches, as at a
-/// start.
+/// Returns the producer state snapshot at the end of a log, if there is a valid one. Otherwise the
+/// state is rebuilt from the batches, as during recovery.
 fn snapshot_of(folder: &Path, log: &ExportedLog) -> Option<Bytes> {
     let file = log.files.iter().find(|file| file.target.ends_with(".snapshot"))?;
     let bytes = Bytes::from(fs::read(source_of(folder, file)).ok()?);

@@ -1,8 +1,8 @@
-//! `verdict export`: a data directory of Apache Kafka's out of a stopped one of Verdict's, which stays as
-//! it is.
+//! `verdict export`: creates an Apache Kafka log directory from the data directory of a stopped
+//! Verdict broker. The source is not modified.
 //!
-//! `meta.properties` comes last: without it Apache Kafka does not start, so one that was cut off is taken
-//! for nothing else.
+//! `meta.properties` is written last. Kafka does not start without it, so an interrupted export
+//! cannot be mistaken for a complete one.
 
 mod offline_data_dir;
 
@@ -21,56 +21,60 @@ use crate::import::{
     write_synced,
 };
 
-/// What is to be exported.
+/// The parameters of an export.
 #[derive(Clone, Debug)]
 pub struct Export {
-    /// A data directory of Verdict's.
+    /// The Verdict data directory to export.
     pub data: PathBuf,
-    /// The folder that comes to be: `log.dirs` of an Apache Kafka.
+    /// The directory to create, for use as Kafka's `log.dirs`.
     pub target: PathBuf,
-    /// That broker's `node.id`; without, the one that served last.
+    /// The `node.id` of the Kafka broker. Defaults to the id of the broker that last used the data
+    /// directory.
     pub node_id: Option<i32>,
 }
 
-/// Why an export stops.
+/// An error that aborts an export.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportFailure {
-    /// The directory is in use, or not ours.
+    /// The data directory is in use or is not a Verdict data directory.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// Its files do not hold all of it.
-    #[error("{}: {error}", path.display())]
+    /// The segment files do not contain all of the data.
+    #[error("cannot export {}: {error}", path.display())]
     NotWhole {
-        /// The directory.
+        /// The data directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         error: ExportError,
     },
-    /// A log that is not served is not exported as if it were whole.
-    #[error("{0} is not served here: delete the topic, or mend it, first")]
+    /// A partition is offline, so its log cannot be exported completely.
+    #[error(
+        "cannot export {0} because its log is corrupt or missing: delete the topic or restore \
+         the log first"
+    )]
     Damaged(String),
-    /// The target has something in it.
-    #[error("{} is not empty: export makes a new folder", .0.display())]
+    /// The target directory is not empty.
+    #[error("{} is not empty: export requires a new or empty directory", .0.display())]
     NotEmpty(PathBuf),
-    /// What a copy ran into.
+    /// Copying or writing a file failed.
     #[error(transparent)]
     Copy(#[from] ImportFailure),
 }
 
-/// What came of it.
+/// The result of a successful export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exported {
-    /// Partitions of topics.
+    /// The number of exported partitions, excluding the metadata log.
     pub partitions: usize,
-    /// The node that can open it.
+    /// The `node.id` that the Kafka broker must use.
     pub node_id: i32,
 }
 
 impl Export {
-    /// Does it.
+    /// Runs the export.
     ///
     /// # Errors
-    /// [`ExportFailure`]; the data directory is always as it was.
+    /// Returns an [`ExportFailure`]. The data directory is never modified.
     pub fn run(&self) -> Result<Exported, ExportFailure> {
         DataDir::examine(&self.data)?;
         if !self.data.is_dir() {
@@ -115,7 +119,8 @@ impl Export {
         Ok(())
     }
 
-    /// What Apache Kafka notes of its logs at a clean stop, and at last whose the folder is.
+    /// Writes the checkpoint files that Kafka leaves after a clean shutdown, and then
+    /// `meta.properties`.
     fn write_words(&self, logs: &[ExportedLog], metadata: &Metadata) -> Result<(), ImportFailure> {
         let offsets = |offset: &dyn Fn(&ExportedLog) -> Option<Offset>| {
             let lines: Vec<String> = logs
@@ -136,8 +141,9 @@ impl Export {
         write(".kafka_cleanshutdown", "{\"version\":0,\"brokerEpoch\":-1}")?;
         sync_system(&self.target)?;
         let mut words = String::from("version=1\n");
-        writeln!(words, "cluster.id={}", metadata.cluster_id).expect("a string takes all");
-        writeln!(words, "node.id={}", metadata.node_id).expect("a string takes all");
+        writeln!(words, "cluster.id={}", metadata.cluster_id)
+            .expect("writing to a String cannot fail");
+        writeln!(words, "node.id={}", metadata.node_id).expect("writing to a String cannot fail");
         write("meta.properties", &words)?;
         sync_folder(Path::new(&self.target))
     }

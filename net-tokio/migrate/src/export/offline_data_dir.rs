@@ -1,4 +1,4 @@
-//! A data directory that its broker has stopped on, to be read as a whole.
+//! Reads the data directory of a stopped broker.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -12,18 +12,18 @@ use verdict_server::storage::DataDir;
 use super::ExportFailure;
 use crate::import::{ImportFailure, Metadata};
 
-/// Such a directory. Nobody serves it as long as this value lives.
+/// The data directory of a stopped broker. It stays locked until this value is dropped.
 pub(crate) struct Stopped {
     pub(crate) metadata: Metadata,
-    /// Those of all partitions.
+    /// The logs of all partitions, excluding the metadata log.
     pub(crate) logs: Vec<ExportedLog>,
-    /// The highest epoch that any was led at.
+    /// The highest leader epoch of any log.
     pub(crate) leader_epoch: i32,
     _dir: DataDir,
 }
 
 impl Stopped {
-    /// Locks a directory of ours, and reads what it says of itself.
+    /// Locks a Verdict data directory and reads its checkpoint, journal and metadata.
     pub(crate) fn open(root: &Path) -> Result<Self, ExportFailure> {
         let dir = DataDir::open(root)?;
         let mut logs = logs_of(root)?;
@@ -50,7 +50,8 @@ fn logs_of(root: &Path) -> Result<Vec<ExportedLog>, ExportFailure> {
         .map_err(|error| ExportFailure::NotWhole { path: root.to_owned(), error })
 }
 
-/// Where a log's file is: a cleaning may have given it its name by now.
+/// Returns the current path of a log file. Log compaction may already have renamed it to its final
+/// name.
 pub(crate) fn source_of(folder: &Path, file: &ExportedFile) -> PathBuf {
     let source = folder.join(&file.source);
     if source.exists() { source } else { folder.join(&file.target) }

@@ -1,4 +1,4 @@
-//! The batches of a log's segment files, one after the other.
+//! Reads the record batches of a segment file sequentially.
 
 use std::fs::File;
 use std::io;
@@ -10,17 +10,17 @@ use verdict_core::batch::{self, CheckedBatch};
 
 use super::error::ImportFailure;
 
-/// Bytes read at a time; more when a batch is larger.
+/// The number of bytes per read. Reads grow if a batch is larger.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// The batches of one file, each with its CRC checked.
+/// An iterator over the batches of one file that verifies each CRC.
 pub(crate) struct FileBatches {
     path: PathBuf,
     file: File,
-    /// Where the next batch begins.
+    /// The file position of the next batch.
     position: u64,
     batches: batch::Batches,
-    /// Bytes read last.
+    /// The size of the last read, in bytes.
     read: usize,
 }
 
@@ -35,8 +35,8 @@ impl FileBatches {
         ImportFailure::Damaged { path: self.path.clone(), position: self.position }
     }
 
-    /// Reads on behind the last whole batch; `false` when nothing more is there. `was_short` says that
-    /// what was read last did not hold one whole batch.
+    /// Reads more data, starting after the last complete batch. Returns `false` at the end of the
+    /// file. `was_short` means that the previous read did not contain a complete batch.
     fn refill(&mut self, was_short: bool) -> io::Result<bool> {
         let wanted = if was_short { self.read.saturating_mul(2) } else { CHUNK_BYTES };
         let left = self.file.metadata()?.len().saturating_sub(self.position);
@@ -68,7 +68,7 @@ impl Iterator for FileBatches {
                     Ok(true) => {}
                     Ok(false) if self.batches.rest().is_empty() => return None,
                     Ok(false) => {
-                        // The file ends within a batch.
+                        // The file ends in the middle of a batch.
                         self.batches = batch::batches(Bytes::new());
                         return Some(Err(self.damaged()));
                     }

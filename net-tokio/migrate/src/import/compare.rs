@@ -1,4 +1,4 @@
-//! Both sides read record for record.
+//! Compares the source and the target of an import record by record.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::batches::FileBatches;
 use super::error::ImportFailure;
 use super::report::Report;
 
-/// Compares every partition from where it begins.
+/// Compares every partition, starting at its log start offset.
 pub(super) fn all(
     found: &[Found<'_>],
     target: &Path,
@@ -29,7 +29,8 @@ pub(super) fn all(
     Ok(())
 }
 
-/// How many records are the same, and the first that is not. What ours has behind the last is new.
+/// Returns the number of matching records and the first difference, if any. Target records beyond
+/// the end of the source were written after the import and are ignored.
 fn compare(
     mut kafkas: LogRecords,
     mut ours: LogRecords,
@@ -39,17 +40,25 @@ fn compare(
         match ours.next().transpose()? {
             Some((at, found)) if at == offset && found == record => same += 1,
             Some((at, _)) if at == offset => {
-                return Ok((same, Some(format!("the record at offset {offset} is another"))));
+                return Ok((
+                    same,
+                    Some(format!("the record at offset {offset} does not match the source")),
+                ));
             }
-            _ => return Ok((same, Some(format!("the record at offset {offset} is missing")))),
+            _ => {
+                return Ok((
+                    same,
+                    Some(format!("the record at offset {offset} is missing from the target")),
+                ));
+            }
         }
     }
     Ok((same, None))
 }
 
-/// The records of a partition's folder with their offsets; markers too.
+/// A reader for the records of a partition directory and their offsets, including control records.
 struct LogRecords {
-    /// The segment files that are still to be read, the first last.
+    /// The remaining segment files, in reverse order.
     files: Vec<PathBuf>,
     batches: Option<FileBatches>,
     records: Option<(Offset, Records)>,
@@ -86,7 +95,7 @@ impl LogRecords {
                         if offset < self.begin {
                             continue;
                         }
-                        // What is behind the last one may be torn.
+                        // Stop at the last record, because a torn write may follow it.
                         self.is_done = offset.saturating_add(1) >= self.end;
                         return (offset < self.end).then_some(Ok((offset, record)));
                     }

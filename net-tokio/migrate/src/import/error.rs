@@ -1,4 +1,4 @@
-//! Why an import stops.
+//! The error type of `verdict import`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,97 +7,99 @@ use verdict_core::codec::RecordFault;
 use verdict_core::store::import::ImportError;
 use verdict_server::storage::DataDirError;
 
-/// Why an import stops. Sources are always as they were.
+/// An error that aborts an import. The source directories are never modified.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportFailure {
-    /// The system refused something.
+    /// A file operation failed.
     #[error("{}: {error}", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         error: io::Error,
     },
-    /// Apache Kafka is running on it.
+    /// A Kafka broker is running on the source directory.
     #[error("{} is in use by a running broker: stop it first, or use `verdict mirror`", .0.display())]
     InUse(PathBuf),
-    /// It is no data directory of Apache Kafka's.
-    #[error("{} is no data directory of Apache Kafka: it has neither meta.properties nor partitions", .0.display())]
+    /// The source is not a Kafka log directory.
+    #[error("{} is not an Apache Kafka log directory: it contains neither meta.properties nor \
+         partitions", .0.display())]
     NotKafkas(PathBuf),
-    /// Verdict has written to it.
-    #[error("{} is a data directory of Verdict's: `verdict serve --data` opens it", .0.display())]
+    /// The source is a Verdict data directory.
+    #[error("{} is already a Verdict data directory: open it with `verdict serve --data`", .0.display())]
     Ours(PathBuf),
-    /// Nobody can say whose the partitions are.
+    /// No source contains the metadata log, which defines the topics.
     #[error(
-        "no metadata log (__cluster_metadata-0) in {}: name the folder of metadata.log.dir, or the \
-         first of log.dirs, too",
+        "no metadata log (__cluster_metadata-0) found in {}: also specify metadata.log.dir, \
+             or the first directory of log.dirs",
         .0.display()
     )]
     NoMetadata(PathBuf),
     /// The metadata is in ZooKeeper.
     #[error(
-        "{} is of an Apache Kafka with ZooKeeper, which keeps the topics: migrate it to KRaft first, \
-         or copy it while it runs with `verdict mirror`",
+        "{} belongs to a Kafka cluster that stores its metadata in ZooKeeper: migrate the \
+             cluster to KRaft first, or copy it online with `verdict mirror`",
         .0.display()
     )]
     ZooKeeper(PathBuf),
-    /// Folders of different clusters.
-    #[error("the folders are of different clusters: {0} and {1}")]
+    /// The source directories belong to different clusters.
+    #[error("the source directories belong to different clusters: {0} and {1}")]
     TwoClusters(String, String),
-    /// A metadata record cannot be read.
-    #[error("{}: {fault}", path.display())]
+    /// A metadata record cannot be decoded.
+    #[error("invalid metadata record in {}: {fault}", path.display())]
     Metadata {
         /// The file.
         path: PathBuf,
-        /// What is wrong with the record.
+        /// The decoding error.
         fault: RecordFault,
     },
-    /// Bytes that should be batches are none.
-    #[error("{} is damaged at byte {position}", path.display())]
+    /// A file contains an invalid record batch.
+    #[error("{} is corrupt at byte {position}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where the batch begins.
+        /// The file position of the batch.
         position: u64,
     },
-    /// A later Apache Kafka wrote it.
-    #[error("the cluster has {0} at level {1}, which this release does not know")]
+    /// The cluster uses a feature level from a newer version of Kafka.
+    #[error("the cluster uses feature {0} at level {1}, which this release does not support")]
     TooNew(String, i16),
-    /// A file of offsets cannot be read.
-    #[error("{} is damaged: start and stop Apache Kafka once", .0.display())]
+    /// An offset checkpoint file cannot be parsed.
+    #[error("checkpoint file {} is corrupt: start and stop Apache Kafka once to rewrite it", .0.display())]
     Checkpoint(PathBuf),
-    /// A log does not come along.
-    #[error("{}: {error}", folder.display())]
+    /// A log cannot be imported.
+    #[error("failed to import {}: {error}", folder.display())]
     Log {
-        /// Its folder.
+        /// The partition directory.
         folder: PathBuf,
-        /// Why.
+        /// The cause.
         error: ImportError,
     },
-    /// The target has something in it.
-    #[error("{} is not empty: import makes a new directory", .0.display())]
+    /// The target directory is not empty.
+    #[error("{} is not empty: the target must be a new or empty directory", .0.display())]
     NotEmpty(PathBuf),
     /// The target is in use.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The target lies in a source.
-    #[error("{} lies in a folder that is to be copied, which stays as it is", .0.display())]
+    /// The target is inside a source directory.
+    #[error("{} is inside a source directory, which must not be modified: choose a different target", .0.display())]
     Inside(PathBuf),
-    /// A source lies in the target.
-    #[error("{} holds a folder that is to be copied: import makes a new directory", .0.display())]
+    /// A source directory is inside the target.
+    #[error("{} contains a source directory: the target must be a new or empty directory", .0.display())]
     Around(PathBuf),
-    /// The target holds what was copied of a running cluster, which may be gone by now.
-    #[error("{}: {copy}. For anything else name another directory, or remove it", place.display())]
+    /// The target contains an unfinished mirror of a cluster, which may no longer exist.
+    #[error("{} contains an unfinished mirror ({copy}); for a different source, choose another \
+         directory or remove this one", place.display())]
     OtherCopy {
-        /// The target.
+        /// The target directory.
         place: PathBuf,
-        /// What its mark says.
+        /// The contents of its marker file.
         copy: String,
     },
 }
 
 impl ImportFailure {
-    /// Names the path that the system refused.
+    /// Returns a function that wraps an I/O error together with `path`.
     pub(crate) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |error| Self::Io { path, error }

@@ -1,4 +1,5 @@
-//! The cluster's metadata: the newest snapshot beside the metadata log, and what the log has since.
+//! Loads the cluster metadata from the latest KRaft snapshot and the metadata log records that
+//! follow it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use super::batches::FileBatches;
 use super::error::ImportFailure;
 use super::source::KafkaDir;
 
-/// What the sources are of.
+/// The metadata of the source cluster.
 pub(crate) struct Metadata {
     pub(crate) kafka: KafkaMetadata,
     pub(crate) node_id: i32,
@@ -19,15 +20,15 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// Reads the metadata log of a data directory of Verdict's.
+    /// Reads the metadata log of a Verdict data directory.
     pub(crate) fn of_ours(folder: &Path) -> Result<Self, ImportFailure> {
         let (_, kafka) = read_folder(folder, true)?;
         let (node_id, cluster_id) = (kafka.node_id(), kafka.cluster_id().to_owned());
         Ok(Self { kafka, node_id, cluster_id })
     }
 
-    /// Reads the metadata of the cluster that the folders are of; where several nodes have it, that
-    /// which goes furthest.
+    /// Reads the cluster metadata from the source directories. If several have a metadata log, uses
+    /// the one with the highest end offset.
     pub(super) fn read(dirs: &[KafkaDir]) -> Result<Self, ImportFailure> {
         let cluster_id = cluster_id(dirs)?;
         let mut best: Option<(Offset, Self)> = None;
@@ -62,7 +63,8 @@ fn cluster_id(dirs: &[KafkaDir]) -> Result<String, ImportFailure> {
     }
 }
 
-/// Folds a metadata log's folder; where the log ends.
+/// Replays the snapshot and segments in a metadata log directory. Returns the log end offset and
+/// the metadata.
 fn read_folder(
     folder: &Path,
     stopped_cleanly: bool,
@@ -95,7 +97,7 @@ fn read_folder(
     read_log(&mut kafka, &segments, end, stopped_cleanly).map(|end| (end, kafka))
 }
 
-/// Applies what the segments hold from `end` on; the end after that.
+/// Applies the records from offset `end` onwards and returns the new end offset.
 fn read_log(
     kafka: &mut KafkaMetadata,
     segments: &[(Offset, PathBuf)],
@@ -108,7 +110,7 @@ fn read_log(
         }
         for found in FileBatches::open(path)? {
             let batch = match found {
-                // What was being written when the broker died was told to nobody.
+                // A batch that was torn by a crash was never acknowledged, so it can be ignored.
                 Err(ImportFailure::Damaged { .. })
                     if !stopped_cleanly && at + 1 == segments.len() =>
                 {
@@ -123,7 +125,7 @@ fn read_log(
     Ok(end)
 }
 
-/// Applies the records of a batch that lie at `begin` or above.
+/// Applies the records of a batch whose offset is at least `begin`.
 fn apply(
     kafka: &mut KafkaMetadata,
     path: &Path,
@@ -149,7 +151,7 @@ fn apply(
     Ok(())
 }
 
-/// The offset and epoch in a snapshot's name.
+/// Parses the offset and epoch from a snapshot's file name.
 fn parse_snapshot(name: &str) -> Option<(Offset, i32)> {
     let (offset, epoch) = name.split_once('-')?;
     Some((offset.parse().ok()?, epoch.parse().ok()?))

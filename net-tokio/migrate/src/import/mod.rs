@@ -1,11 +1,14 @@
-//! `verdict import`: a data directory of Verdict's out of those of a stopped Apache Kafka.
+//! `verdict import`: creates a Verdict data directory from the log directories of a stopped Apache
+//! Kafka cluster.
 //!
-//! Rules:
-//! * Nothing in a source is ever written, created or removed, and no Apache Kafka starts on it
-//!   meanwhile.
-//! * The target says that it is unfinished from before its first file until all of it is on disk.
-//!   Nobody serves it until then, and the next import into it begins again.
-//! * Whatever does not come along is named. What would be served empty in its place is an error.
+//! Guarantees:
+//! * Nothing in a source directory is written, created or removed, and Kafka cannot start on it
+//!   during the import.
+//! * The target has a marker file from before its first file is written until everything is
+//!   durable. No broker starts on it while the marker exists, and the next import into it starts
+//!   over.
+//! * Everything that is not imported is reported. A partition whose data is missing stays offline
+//!   instead of being served empty.
 
 mod batches;
 mod compare;
@@ -40,33 +43,36 @@ use self::source::KafkaDir;
 pub(crate) use self::target::{Target, stays_outside};
 pub(crate) use self::transfer::{Way, bring};
 
-/// What is to be imported.
+/// The parameters of an import.
 #[derive(Clone, Debug)]
 pub struct Import {
-    /// The folders of `log.dirs`, and of `metadata.log.dir` where that is another.
+    /// The directories of `log.dirs`, and `metadata.log.dir` if it is separate.
     pub sources: Vec<PathBuf>,
-    /// The directory that comes to be.
+    /// The data directory to create.
     pub target: PathBuf,
-    /// Partitions whose folders are not there begin empty; else they are not served.
+    /// Whether partitions that are in no source directory are created empty. Otherwise they stay
+    /// offline.
     pub allows_missing: bool,
-    /// Read all records of both afterwards. Of a target that is there already nothing else is done.
+    /// Whether to compare all records of source and target afterwards. If the target is already
+    /// complete, only the comparison runs.
     pub check: bool,
 }
 
-/// A partition and the folder that has its log.
+/// A partition and the source directory that contains its log.
 struct Found<'a> {
     id: PartitionId,
     topic: TopicPartition,
     dir: &'a KafkaDir,
-    /// The node that led it last, -1 for none.
+    /// The node id of the last leader, or -1 if there is none.
     leader: i32,
 }
 
 impl Import {
-    /// Does it.
+    /// Runs the import.
     ///
     /// # Errors
-    /// When a source cannot be read whole, or the target is in use, not empty or cannot be written.
+    /// Fails if a source cannot be read completely, or if the target is in use, not empty or not
+    /// writable.
     pub fn run(&self) -> Result<Report, ImportFailure> {
         let dirs: Vec<KafkaDir> =
             self.sources.iter().map(|root| KafkaDir::open(root)).collect::<Result<_, _>>()?;
@@ -126,24 +132,25 @@ impl Found<'_> {
     }
 }
 
-/// A partition without a folder.
+/// A partition that is in none of the source directories.
 struct Missing {
     id: PartitionId,
     topic: TopicPartition,
-    /// The nodes that had it.
+    /// The node ids of its replicas.
     nodes: Vec<i32>,
-    /// It may have had records, and is not served.
+    /// Whether it may have had records and therefore stays offline.
     is_lost: bool,
 }
 
-/// Whether a partition without a folder may have had records. Apache Kafka makes those of its internal
-/// topics all at once, and may never have written to one.
+/// Returns whether a missing partition may have had records. Kafka creates all partitions of an
+/// internal topic at once, and may never have written to some of them.
 fn is_loss(dirs: &[KafkaDir], missing: &Missing) -> bool {
     let is_here = |dir: &KafkaDir| dir.node_id.is_some_and(|id| missing.nodes.contains(&id));
     !(missing.topic.topic.is_internal() && dirs.iter().any(is_here))
 }
 
-/// Finds the folder of each partition that the metadata has. Returns also those that no source has.
+/// Finds the log of every partition in the metadata. Also returns the partitions that are in no
+/// source directory.
 fn find_logs<'a>(
     dirs: &'a [KafkaDir],
     metadata: &Metadata,
@@ -169,8 +176,9 @@ fn find_logs<'a>(
     Ok((found, missing))
 }
 
-/// Of several copies that of the last leader has all that was acknowledged. Without it that one has which
-/// would win an election: in the newest epoch it goes furthest.
+/// Chooses the replica to import. The last leader has all acknowledged records. If it is not
+/// available, this picks the replica that would win an election: the highest leader epoch, then the
+/// highest log end offset.
 fn best(mut copies: Vec<Found<'_>>) -> Result<Option<Found<'_>>, ImportFailure> {
     if copies.iter().any(Found::is_leaders) {
         copies.retain(Found::is_leaders);

@@ -1,4 +1,5 @@
-//! What both ways write anew: the small files of a log, and the metadata log of one node.
+//! Writes the files that import and export generate instead of copying: a log's auxiliary files and
+//! a single-node metadata log.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -13,10 +14,10 @@ use super::error::ImportFailure;
 use super::metadata::Metadata;
 use super::partition_dir::DiskFolder;
 
-/// Bytes of metadata records in one batch; Apache Kafka's controller takes eight times as many.
+/// The maximum size of a batch of metadata records. Kafka's controller accepts eight times as much.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Writes a log's small files to its folder, which is there.
+/// Writes the generated files of a log to its partition directory, which must exist.
 pub(crate) fn write_files(root: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
     let folder = root.join(folder_name(&log.topic));
     for (name, bytes) in &log.written {
@@ -26,7 +27,8 @@ pub(crate) fn write_files(root: &Path, log: &ImportedLog) -> Result<(), ImportFa
     Ok(())
 }
 
-/// Writes the metadata log anew, for one node, whose partitions were led at this epoch at most.
+/// Writes a new metadata log for a single node. `leader_epoch` is the highest leader epoch of any
+/// partition.
 pub(crate) fn write_metadata_log(
     root: &Path,
     metadata: &Metadata,
@@ -57,7 +59,7 @@ pub(crate) fn write_metadata_log(
         topic,
         log_start: 0,
         clean_end: None,
-        // Its indexes are to be made.
+        // Recover from offset 0 so that the indexes are built.
         recovery_point: Some(0),
     };
     let log = describe(&log, &folder)
@@ -66,13 +68,13 @@ pub(crate) fn write_metadata_log(
     Ok(log)
 }
 
-/// Makes the whole file system durable: that takes no longer than each file of its own.
+/// Syncs the whole file system, which is no slower than syncing each file.
 pub(crate) fn sync_system(root: &Path) -> Result<(), ImportFailure> {
     let folder = File::open(root).map_err(ImportFailure::io(root))?;
     rustix::fs::syncfs(&folder).map_err(|error| ImportFailure::io(root)(error.into()))
 }
 
-/// Writes a file and makes it durable, without its name.
+/// Writes and syncs a file. Does not sync its directory entry.
 pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> Result<(), ImportFailure> {
     let write = || {
         let mut file = File::create(path)?;
@@ -82,7 +84,7 @@ pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> Result<(), ImportFailur
     write().map_err(ImportFailure::io(path))
 }
 
-/// Makes a folder's names durable.
+/// Syncs a directory, which makes its entries durable.
 pub(crate) fn sync_folder(path: &Path) -> Result<(), ImportFailure> {
     File::open(path).and_then(|folder| folder.sync_all()).map_err(ImportFailure::io(path))
 }

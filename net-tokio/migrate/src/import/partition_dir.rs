@@ -1,4 +1,4 @@
-//! A partition's folder on disk, for the core to read.
+//! Gives the core read access to a partition directory on disk.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use verdict_core::store::import::{LogFolder, folder_name};
 use verdict_core::types::TopicPartition;
 
-/// The folder. Files are opened to read only.
+/// A partition directory whose files are opened read-only.
 pub(crate) struct DiskFolder {
     path: PathBuf,
 }
@@ -30,7 +30,7 @@ impl LogFolder for DiskFolder {
     fn names(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
-            // A name that is not UTF-8 is none of a log's.
+            // Skip names that are not UTF-8, because they cannot be log files.
             names.extend(entry?.file_name().into_string());
         }
         names.sort_unstable();

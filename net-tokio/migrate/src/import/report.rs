@@ -1,4 +1,4 @@
-//! What people are told: how far an import is, and what came of it.
+//! The progress output and the final report of a migration.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,11 +21,11 @@ use super::source::KafkaDir;
 use super::transfer::Way;
 use super::{Found, Missing};
 
-/// How often progress is told.
+/// The interval between progress lines.
 const PROGRESS_EVERY_MS: i64 = 1_000;
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// How far an import is.
+/// Tracks the progress of a migration and prints it to stderr.
 pub(crate) struct Progress {
     logs: usize,
     done: usize,
@@ -61,13 +61,14 @@ impl Progress {
             .collect();
         let mut stderr = std::io::stderr();
         let line = format!("{} of {} partitions: {}", self.done, self.logs, ways.join(", "));
-        // A terminal has one line that changes; a file has them all.
+        // On a terminal, overwrite the same line. Otherwise print one line per update.
         let end = if stderr.is_terminal() && self.done < self.logs { "\r" } else { "\n" };
-        write!(stderr, "{line}{end}").unwrap_or(());
+        // Progress output is best effort.
+        let _ = write!(stderr, "{line}{end}");
     }
 }
 
-/// Ascending numbers as people write them: `0-4, 7`.
+/// Formats ascending numbers as ranges, such as `0-4, 7`.
 fn ranges(numbers: &[i32]) -> String {
     let follows = |pair: &i32, next: &i32| pair.checked_add(1) == Some(*next);
     let parts = numbers.chunk_by(follows).map(|run| match run {
@@ -77,23 +78,23 @@ fn ranges(numbers: &[i32]) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// A topic of the target.
+/// The totals for one topic in the target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct TopicCount {
     partitions: u32,
     offsets: i64,
     bytes: u64,
-    /// Records that both have, when they were compared.
+    /// The number of matching records, if a comparison ran.
     same: Option<u64>,
 }
 
-/// What came of an import.
+/// The final report of an import or mirror.
 #[derive(Debug, Default)]
 pub struct Report {
     topics: BTreeMap<String, TopicCount>,
     groups: GroupSummary,
     transactions: TxnSummary,
-    /// What to do, or to know.
+    /// Warnings and hints for the operator.
     notes: Vec<String>,
     /// Differences that a comparison found.
     differences: Vec<String>,
@@ -104,7 +105,7 @@ impl Report {
         let mut notes = Vec::new();
         if !metadata.kafka.unenforced().is_empty() {
             notes.push(format!(
-                "not enforced by this release, and kept for the way back: {}",
+                "not supported by this release, but preserved for `verdict export`: {}",
                 metadata.kafka.unenforced()
             ));
         }
@@ -114,9 +115,10 @@ impl Report {
             without.entry(key).or_default().push(missing.topic.partition);
         }
         for ((is_lost, topic, nodes), partitions) in without {
-            let then = if is_lost { "not served" } else { "begin empty" };
+            let then = if is_lost { "left offline" } else { "created empty" };
             notes.push(format!(
-                "{topic}: no folder has partition {} of nodes {nodes:?}: {then}",
+                "{topic}: partitions {} (replicas {nodes:?}) are in no source directory and \
+                     are {then}",
                 ranges(&partitions)
             ));
         }
@@ -125,7 +127,7 @@ impl Report {
         for it in topics.values() {
             if it.configs.get("remote.storage.enable").is_some_and(|value| &**value == "true") {
                 notes.push(format!(
-                    "{}: records that are in remote storage alone stay there",
+                    "{}: records that exist only in tiered storage are not imported",
                     it.name.as_str()
                 ));
             }
@@ -138,14 +140,19 @@ impl Report {
                 });
                 if !is_known && topic.topic.as_str() != METADATA_TOPIC {
                     let folder = dir.root.join(folder_name(topic));
-                    notes.push(format!("{} is of no topic and stays behind", folder.display()));
+                    notes.push(format!(
+                        "skipped {}: it does not belong to any topic in the metadata",
+                        folder.display()
+                    ));
                 }
             }
-            // The folder of a metadata log alone is never said to be closed.
+            // Kafka never writes a clean shutdown file to a directory that contains only the
+            // metadata log.
             let has_topics = dir.partitions.keys().any(|it| it.topic.as_str() != METADATA_TOPIC);
             if !dir.stopped_cleanly && has_topics {
                 notes.push(format!(
-                    "{} was not stopped cleanly: each log ends before its first torn batch",
+                    "{} was not shut down cleanly: each log is imported up to its first \
+                         torn batch",
                     dir.root.display()
                 ));
             }
@@ -153,7 +160,7 @@ impl Report {
         Self { notes, ..Self::default() }
     }
 
-    /// Names the partitions whose last leader is none of the nodes whose folders were given.
+    /// Adds a note for partitions whose last leader is not among the source directories.
     pub(super) fn led_elsewhere(&mut self, found: &[Found<'_>]) {
         let mut led: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
         for it in found.iter().filter(|it| it.leader >= 0 && !it.is_leaders()) {
@@ -162,14 +169,15 @@ impl Report {
         }
         for ((topic, leader), partitions) in led {
             self.notes.push(format!(
-                "{topic}: node {leader} led partition {} last, and its folder was not given: the last \
-                 records may be missing",
+                "{topic}: node {leader} was the last leader of partitions {}, but its log \
+                     directory was not specified; the latest records may be missing",
                 ranges(&partitions)
             ));
         }
     }
 
-    /// Counts a log; of the coordinators' logs also what is in them.
+    /// Adds a log to the totals. For `__consumer_offsets` and `__transaction_state`, also
+    /// summarizes the groups and transactions.
     pub(crate) fn add(&mut self, root: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
         let count = self.topics.entry(log.topic.topic.as_str().to_owned()).or_default();
         count.partitions += 1;
@@ -204,7 +212,7 @@ impl Report {
         Ok(())
     }
 
-    /// Notes how many records of a partition are the same, and what is not.
+    /// Records the number of matching records of a partition and its first difference, if any.
     pub(super) fn compared(&mut self, topic: &TopicPartition, same: u64, more: Option<String>) {
         let count = self.topics.entry(topic.topic.as_str().to_owned()).or_default();
         *count.same.get_or_insert(0) += same;
@@ -231,10 +239,10 @@ impl fmt::Display for Report {
         }
         write!(f, "{}{}", self.groups, self.transactions)?;
         for (name, same) in self.topics.iter().filter_map(|(name, it)| Some((name, it.same?))) {
-            writeln!(f, "{name}: {same} records compared and the same")?;
+            writeln!(f, "{name}: {same} records match the source")?;
         }
         for difference in &self.differences {
-            writeln!(f, "differs: {difference}")?;
+            writeln!(f, "mismatch: {difference}")?;
         }
         for note in &self.notes {
             writeln!(f, "note: {note}")?;
@@ -248,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_are_told_in_ranges() {
+    fn partitions_are_formatted_as_ranges() {
         assert_eq!(ranges(&[0, 1, 2, 4, 6, 7]), "0-2, 4, 6-7");
         assert_eq!(ranges(&[]), "");
     }

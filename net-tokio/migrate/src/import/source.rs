@@ -1,4 +1,5 @@
-//! One folder of a stopped Apache Kafka's `log.dirs`: what its own small files say.
+//! Reads one log directory of a stopped Kafka broker: `meta.properties`, the checkpoint files and
+//! the list of partitions.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,25 +12,25 @@ use verdict_server::storage::{LockKind, is_verdicts, kafkas_lock};
 
 use super::error::ImportFailure;
 
-/// Offsets by partition, as a checkpoint file has them.
+/// The offset of each partition in a checkpoint file.
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// A folder of Apache Kafka's, which nobody writes to as long as this value lives.
+/// A Kafka log directory. It is locked against writers until this value is dropped.
 #[derive(Debug)]
 pub(super) struct KafkaDir {
     pub(super) root: PathBuf,
     pub(super) node_id: Option<i32>,
     pub(super) cluster_id: Option<String>,
-    /// Whose topics ZooKeeper has.
+    /// Whether the cluster stores its metadata in ZooKeeper.
     pub(super) is_zookeepers: bool,
     pub(super) stopped_cleanly: bool,
     pub(super) log_starts: Offsets,
     pub(super) recovery_points: Offsets,
     pub(super) clean_ends: Offsets,
     high_watermarks: Offsets,
-    /// Folders of partitions.
+    /// The partition directories, with the topic id from `partition.metadata` if there is one.
     pub(super) partitions: BTreeMap<TopicPartition, Option<TopicId>>,
-    /// Held, not read.
+    /// Holds the lock until dropped.
     _lock: Option<File>,
 }
 
@@ -70,7 +71,7 @@ impl KafkaDir {
             log_starts: offsets(&root.join("log-start-offset-checkpoint"))?,
             recovery_points: offsets(&root.join("recovery-point-offset-checkpoint"))?,
             clean_ends: offsets(&root.join("cleaner-offset-checkpoint"))?,
-            // Without it more is copied and less linked.
+            // This file is optional: without it, segments are copied instead of hard-linked.
             high_watermarks: offsets(&root.join("replication-offset-checkpoint"))
                 .unwrap_or_default(),
             partitions,
@@ -79,13 +80,14 @@ impl KafkaDir {
         })
     }
 
-    /// Whether a partition's log is here. A folder of that name may be of an older topic.
+    /// Returns whether this directory contains the partition's log. A directory with the same name
+    /// may belong to a deleted topic, so the topic id is checked too.
     pub(super) fn holds(&self, topic: &TopicPartition, id: TopicId) -> bool {
         self.partitions.get(topic).is_some_and(|known| known.is_none_or(|known| known == id))
     }
 
-    /// Whether Apache Kafka never writes to a segment again that ends here: it may cut what not all
-    /// replicas have when it starts, and after any but a clean stop what is torn.
+    /// Returns whether Kafka will never modify a segment that ends at `end`. On startup Kafka may
+    /// truncate records above the high watermark and, after an unclean shutdown, torn batches.
     pub(super) fn is_settled(&self, topic: &TopicPartition, end: Offset) -> bool {
         self.stopped_cleanly && self.high_watermarks.get(topic).is_some_and(|mark| end <= *mark)
     }
@@ -96,8 +98,8 @@ impl KafkaDir {
     }
 }
 
-/// Keeps an Apache Kafka from starting on a folder. One that cannot be written to may have no lock
-/// file, and then no broker either.
+/// Takes the lock that prevents Kafka from starting on a directory. A read-only directory may have
+/// no lock file, but then no broker can run on it either.
 fn lock(root: &Path) -> Result<Option<File>, ImportFailure> {
     let path = root.join(".lock");
     let file = match File::open(&path) {
@@ -112,7 +114,7 @@ fn lock(root: &Path) -> Result<Option<File>, ImportFailure> {
     }
 }
 
-/// A small file, when it is there.
+/// Reads a small file, or returns `None` if it does not exist.
 fn read(path: &Path) -> Result<Option<Vec<u8>>, ImportFailure> {
     match fs::read(path) {
         Ok(text) => Ok(Some(text)),
@@ -121,13 +123,14 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, ImportFailure> {
     }
 }
 
-/// A checkpoint file: a version, how many lines follow, then `topic partition offset` in each.
+/// Reads a checkpoint file: a version line, a count line, then one `topic partition offset` line
+/// per entry.
 fn offsets(path: &Path) -> Result<Offsets, ImportFailure> {
     let Some(text) = read(path)? else { return Ok(Offsets::new()) };
     parse_offsets(&text).ok_or_else(|| ImportFailure::Checkpoint(path.to_owned()))
 }
 
-/// An empty file is one that was made and never written.
+/// Parses a checkpoint file. An empty file was created but never written, and has no entries.
 fn parse_offsets(text: &[u8]) -> Option<Offsets> {
     if text.is_empty() {
         return Some(Offsets::new());
@@ -151,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checkpoint_file_is_believed_only_when_it_is_whole() {
+    fn incomplete_checkpoint_file_is_rejected() {
         let one = parse_offsets(b"0\n1\na-b 3 42\n").expect("whole");
         assert_eq!(one.get(&TopicPartition::new("a-b", 3)), Some(&42));
         assert_eq!(parse_offsets(b"0\n0\n"), Some(Offsets::new()));

@@ -1,4 +1,4 @@
-//! The directory that comes to be.
+//! The data directory that an import or mirror creates.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,29 +19,30 @@ use super::report::Progress;
 use super::source::KafkaDir;
 use super::transfer::{Way, bring};
 
-/// Begins the mark of a directory that a running cluster is copied to.
+/// The prefix of the marker file of an unfinished mirror. The marker text is compared when a mirror
+/// resumes, so it must not change.
 const MIRRORED: &str = "a copy of the cluster ";
 
-/// A target that is not finished.
+/// An unfinished target directory.
 pub(crate) struct Target {
     root: PathBuf,
-    /// Held, not read.
+    /// Holds the lock until dropped.
     _dir: DataDir,
 }
 
 impl Target {
-    /// Whether the directory is a finished one.
+    /// Returns whether `root` is a complete Verdict data directory.
     pub(super) fn is_served(root: &Path) -> bool {
         is_verdicts(root) && !root.join(UNFINISHED_IMPORT).exists()
     }
 
-    /// Begins a new directory, or anew where an earlier import was cut off.
+    /// Creates a new target directory, or clears one that an interrupted import left behind.
     pub(super) fn begin(root: &Path, sources: &[PathBuf]) -> Result<Self, ImportFailure> {
         for source in sources {
             stays_outside(root, source)?;
         }
         let place = made(root)?;
-        // What an earlier import left there goes.
+        // The target is about to be cleared, so it must not contain a source.
         for source in sources {
             if lies_in(source, &place)? {
                 return Err(ImportFailure::Around(place));
@@ -52,7 +53,7 @@ impl Target {
         Self::take_place(place, &cut_off(&sources.join(", ")), false)
     }
 
-    /// The same for what a bucket holds.
+    /// Like [`Self::begin`], for an import from a bucket.
     pub(crate) fn of_bucket(root: &Path, bucket: &str) -> Result<Self, ImportFailure> {
         let folder = Path::new(bucket.strip_prefix("file://").unwrap_or(bucket));
         if folder.is_dir() {
@@ -61,21 +62,24 @@ impl Target {
         Self::take_place(made(root)?, &cut_off(bucket), false)
     }
 
-    /// Begins a directory that a running cluster is copied to, or goes on with it.
+    /// Creates the target directory of a mirror, or resumes an unfinished mirror of the same
+    /// cluster.
     pub(crate) fn mirror(root: &Path, cluster_id: &str) -> Result<Self, ImportFailure> {
         let text =
             format!("{MIRRORED}{cluster_id} has not ended: `verdict mirror` goes on with it\n");
         Self::take_place(made(root)?, &text, true)
     }
 
-    /// Marks a directory as unfinished. What an earlier import left in it goes, as its sources still
-    /// have it. A copy of a cluster stays, which may have become the only one: the same cluster
-    /// `goes_on` with it, and nobody else takes its place.
+    /// Locks a directory and marks it as unfinished.
+    ///
+    /// Files from an earlier import are removed, because its sources still have them. An unfinished
+    /// mirror is never removed, because it may be the only remaining copy: only a mirror of the
+    /// same cluster can resume it.
     fn take_place(place: PathBuf, text: &str, goes_on: bool) -> Result<Self, ImportFailure> {
         let mark = place.join(UNFINISHED_IMPORT);
         left_in(&place, &mark)?;
         let dir = DataDir::open(&place)?;
-        // Again, now that nobody else writes to it: another import may just have ended.
+        // Check again under the lock, because another import may have just finished.
         let (there, before) = left_in(&place, &mark)?;
         let is_same = goes_on && before.as_deref() == Some(text);
         if let Some(copy) = before.filter(|before| !is_same && before.starts_with(MIRRORED)) {
@@ -93,12 +97,12 @@ impl Target {
         Ok(Self { root: place, _dir: dir })
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Brings a log's files.
+    /// Transfers the files of a log into the target.
     pub(super) fn take(
         &self,
         source: &KafkaDir,
@@ -123,15 +127,15 @@ impl Target {
         Ok(())
     }
 
-    /// Takes a partition without a folder: it begins anew, or its files say that its records are elsewhere
-    /// and it is not served.
+    /// Creates the directory of a partition that is in no source. Its log is either empty or marked
+    /// as missing, which keeps the partition offline.
     pub(super) fn take_missing(&self, log: &ImportedLog) -> Result<(), ImportFailure> {
         let folder = self.root.join(folder_name(&log.topic));
         fs::create_dir(&folder).map_err(ImportFailure::io(&folder))?;
         write_files(&self.root, log)
     }
 
-    /// Writes the metadata log anew, for one node.
+    /// Writes a new single-node metadata log.
     pub(crate) fn write_metadata(
         &self,
         metadata: &Metadata,
@@ -140,8 +144,8 @@ impl Target {
         write_metadata_log(&self.root, metadata, leader_epoch)
     }
 
-    /// Makes all of it durable, and then says that it is whole. Folders of other partitions go: their
-    /// topics were deleted while they were copied.
+    /// Syncs the directory and then removes the marker file. Directories of partitions that are not
+    /// in `logs` are removed, because their topics were deleted during the copy.
     pub(crate) fn finish(self, logs: &[ImportedLog]) -> Result<(), ImportFailure> {
         let known: BTreeSet<&TopicPartition> = logs.iter().map(|log| &log.topic).collect();
         for path in entries(&self.root)? {
@@ -161,15 +165,15 @@ impl Target {
     }
 }
 
-/// What a directory says until its import is over.
+/// Returns the contents of the marker file of an unfinished import.
 fn cut_off(source: &str) -> String {
-    format!("an import from {source} was cut off: `verdict import` begins it anew\n")
+    format!("the import from {source} did not finish: run `verdict import` again\n")
 }
 
-/// Refuses a directory, which may not be there yet, that lies in another one.
+/// Checks that `root`, which may not exist yet, is not inside `other`.
 ///
 /// # Errors
-/// [`ImportFailure::Inside`], or when the other one cannot be read.
+/// Returns [`ImportFailure::Inside`], or an I/O error if `other` cannot be resolved.
 pub(crate) fn stays_outside(root: &Path, other: &Path) -> Result<(), ImportFailure> {
     if lies_in(root, other)? {
         return Err(ImportFailure::Inside(root.to_owned()));
@@ -177,7 +181,7 @@ pub(crate) fn stays_outside(root: &Path, other: &Path) -> Result<(), ImportFailu
     Ok(())
 }
 
-/// Whether a directory, which may not be there yet, is another one or lies in it.
+/// Returns whether `root`, which may not exist yet, is `other` or is inside it.
 fn lies_in(root: &Path, other: &Path) -> Result<bool, ImportFailure> {
     let other = other.canonicalize().map_err(ImportFailure::io(other))?;
     let root_there = std::path::absolute(root).map_err(ImportFailure::io(root))?;
@@ -185,10 +189,11 @@ fn lies_in(root: &Path, other: &Path) -> Result<bool, ImportFailure> {
     Ok(known.is_some_and(|known| known.starts_with(&other)))
 }
 
-/// What an earlier process left in a directory besides its mark's text.
+/// Returns the entries that an earlier run left in a directory, and the contents of its marker
+/// file.
 ///
 /// # Errors
-/// [`ImportFailure::NotEmpty`] when something is there and no mark.
+/// Returns [`ImportFailure::NotEmpty`] if the directory has entries but no marker file.
 fn left_in(place: &Path, mark: &Path) -> Result<(Vec<PathBuf>, Option<String>), ImportFailure> {
     let there = entries(place)?;
     let before = match fs::read_to_string(mark) {
@@ -202,7 +207,7 @@ fn left_in(place: &Path, mark: &Path) -> Result<(Vec<PathBuf>, Option<String>), 
     Ok((there, before))
 }
 
-/// What is in a directory, but for the lock and what a new file system has.
+/// Lists a directory, excluding `.lock` and `lost+found`.
 fn entries(place: &Path) -> Result<Vec<PathBuf>, ImportFailure> {
     let mut there = Vec::new();
     for entry in fs::read_dir(place).map_err(ImportFailure::io(place))? {
@@ -214,14 +219,14 @@ fn entries(place: &Path) -> Result<Vec<PathBuf>, ImportFailure> {
     Ok(there)
 }
 
-/// The directory, created when it is absent.
+/// Creates a directory if necessary and returns its canonical path.
 fn made(root: &Path) -> Result<PathBuf, ImportFailure> {
     fs::create_dir_all(root).map_err(ImportFailure::io(root))?;
     root.canonicalize().map_err(ImportFailure::io(root))
 }
 
 impl Way {
-    /// As people are told.
+    /// Returns the name used in progress output.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Cloned => "cloned",

@@ -1,4 +1,4 @@
-//! What an import refuses, and that it touches nothing then.
+//! Tests that an import rejects invalid input and leaves the directories unchanged when it does.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,12 +12,12 @@ use verdict_server::storage::UNFINISHED_IMPORT;
 
 use super::*;
 
-/// A folder of Apache Kafka's with these files in it.
+/// Creates a temporary Kafka log directory with the given files.
 fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for (name, text) in files {
         let path = dir.path().join(name);
-        fs::create_dir_all(path.parent().expect("a folder")).expect("created");
+        fs::create_dir_all(path.parent().expect("the path has a parent")).expect("created");
         fs::write(path, text).expect("written");
     }
     dir
@@ -30,17 +30,19 @@ fn import(sources: &[&Path], target: &Path) -> Result<Report, ImportFailure> {
 }
 
 fn names(dir: &Path) -> Vec<PathBuf> {
-    let mut names: Vec<PathBuf> =
-        fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("one").path()).collect();
+    let mut names: Vec<PathBuf> = fs::read_dir(dir)
+        .expect("the directory is readable")
+        .map(|entry| entry.expect("one").path())
+        .collect();
     names.sort();
     names
 }
 
 #[test]
-fn folders_that_do_not_say_their_topics_are_refused_by_name() {
+fn invalid_source_directory_is_rejected_with_a_reason() {
     let log = ("a-0/00000000000000000000.log", "");
     for (files, reason) in [
-        (&[][..], "no data directory of Apache Kafka"),
+        (&[][..], "not an Apache Kafka log directory"),
         (&[("meta.properties", "version=1\nnode.id=1"), log], "metadata.log.dir"),
         (&[("meta.properties", "version=0\nbroker.id=1"), log], "ZooKeeper"),
         (&[("verdict-checkpoint", ""), log], "verdict serve"),
@@ -60,7 +62,7 @@ fn folders_that_do_not_say_their_topics_are_refused_by_name() {
 }
 
 #[test]
-fn folders_of_two_clusters_do_not_become_one() {
+fn directories_from_different_clusters_are_rejected() {
     let [one, other] = ["one", "other"]
         .map(|id| folder(&[("meta.properties", &format!("version=1\ncluster.id={id}"))]));
     let target = tempfile::tempdir().expect("a temporary directory");
@@ -69,7 +71,7 @@ fn folders_of_two_clusters_do_not_become_one() {
 }
 
 #[test]
-fn a_directory_never_comes_to_be_in_one_that_is_copied() {
+fn target_inside_a_source_is_rejected() {
     let kafkas = folder(&[("meta.properties", "version=1")]);
     let inside = kafkas.path().join("deep/er");
     let refused = stays_outside(&inside, kafkas.path());
@@ -80,7 +82,7 @@ fn a_directory_never_comes_to_be_in_one_that_is_copied() {
 }
 
 #[test]
-fn a_directory_around_its_source_is_never_begun_anew() {
+fn target_that_contains_a_source_is_rejected() {
     let disk = folder(&[("kafka/meta.properties", "version=1"), (UNFINISHED_IMPORT, "cut off")]);
     let source = disk.path().join("kafka");
     let refused = Target::begin(disk.path(), std::slice::from_ref(&source)).err();
@@ -89,11 +91,11 @@ fn a_directory_around_its_source_is_never_begun_anew() {
 }
 
 #[test]
-fn a_new_file_system_is_empty_and_an_import_that_was_cut_off_begins_anew() {
+fn interrupted_import_restarts_and_ignores_lost_and_found() {
     let disk = folder(&[("lost+found/1", "found")]);
     drop(Target::begin(disk.path(), &[]).expect("begun"));
     fs::create_dir(disk.path().join("a-0")).expect("created");
-    let again = Target::begin(disk.path(), &[]).expect("begun anew");
+    let again = Target::begin(disk.path(), &[]).expect("the import restarts");
     assert!(!disk.path().join("a-0").exists());
     assert!(disk.path().join("lost+found/1").exists());
     again.finish(&[]).expect("finished");
@@ -102,7 +104,7 @@ fn a_new_file_system_is_empty_and_an_import_that_was_cut_off_begins_anew() {
 }
 
 #[test]
-fn only_the_same_cluster_goes_on_with_its_copy_and_deleted_topics_leave_it_at_the_end() {
+fn mirror_resumes_only_for_same_cluster_and_drops_deleted_topics() {
     let disk = tempfile::tempdir().expect("a temporary directory");
     drop(Target::mirror(disk.path(), "one").expect("begun"));
     let deleted = disk.path().join("deleted-0");
@@ -111,13 +113,14 @@ fn only_the_same_cluster_goes_on_with_its_copy_and_deleted_topics_leave_it_at_th
         let refused = other.err();
         assert!(matches!(refused, Some(ImportFailure::OtherCopy { .. })), "{refused:?}");
     }
-    let same = Target::mirror(disk.path(), "one").expect("it goes on");
+    let same = Target::mirror(disk.path(), "one").expect("the mirror resumes");
     assert!(deleted.exists());
     same.finish(&[]).expect("finished");
     assert!(!deleted.exists());
 }
 
-/// The folder of a node with records of the topic `a` up to `end`, a segment from each of `bases` on.
+/// Creates the log directory of a node with records of topic `a` up to offset `end`, and one
+/// segment for each offset in `bases`.
 fn node(id: i32, epoch: i32, bases: &[Offset], end: Offset) -> tempfile::TempDir {
     let words = format!("version=1\nnode.id={id}");
     let dir = folder(&[("meta.properties", &words), (".kafka_cleanshutdown", ""), ("a-0/x", "")]);
@@ -132,11 +135,13 @@ fn node(id: i32, epoch: i32, bases: &[Offset], end: Offset) -> tempfile::TempDir
 }
 
 #[test]
-fn of_several_copies_the_last_leaders_comes_along_else_the_one_that_goes_furthest() {
-    // The second has begun another segment and ends earlier, the third was left behind by an election.
+fn import_prefers_last_leader_then_most_up_to_date_replica() {
+    // Node 2 has a later segment but a lower end offset. Node 3 has an older leader epoch.
     let nodes = [node(1, 4, &[0], 20), node(2, 4, &[0, 9], 15), node(3, 3, &[0, 25], 30)];
-    let dirs: Vec<KafkaDir> =
-        nodes.iter().map(|node| KafkaDir::open(node.path()).expect("a folder")).collect();
+    let dirs: Vec<KafkaDir> = nodes
+        .iter()
+        .map(|node| KafkaDir::open(node.path()).expect("a valid log directory"))
+        .collect();
     for (leader, expected) in [(-1, 1), (2, 2), (3, 3), (9, 1)] {
         let mut kafka = KafkaMetadata::default();
         let id = TopicId(7);
@@ -150,20 +155,24 @@ fn of_several_copies_the_last_leaders_comes_along_else_the_one_that_goes_furthes
         };
         for record in [MetaRecord::Topic { name: "a".into(), id }, MetaRecord::Partition(partition)]
         {
-            kafka.apply(&record.encode()).expect("a record");
+            kafka.apply(&record.encode()).expect("a valid record");
         }
         let metadata = Metadata { kafka, node_id: 1, cluster_id: String::new() };
         let (found, missing) = find_logs(&dirs, &metadata).expect("found");
         assert!(missing.is_empty());
-        assert_eq!(found[0].dir.node_id, Some(expected), "led by {leader}");
+        assert_eq!(found[0].dir.node_id, Some(expected), "leader {leader}");
         let mut report = Report::new(&metadata, &dirs, &missing);
         report.led_elsewhere(&found);
-        assert_eq!(report.to_string().contains("node 9 led partition 0"), leader == 9, "{report}");
+        assert_eq!(
+            report.to_string().contains("node 9 was the last leader of partitions 0"),
+            leader == 9,
+            "{report}"
+        );
     }
 }
 
 #[test]
-fn only_segments_that_apache_kafka_never_cuts_are_shared_with_it() {
+fn only_segments_that_kafka_never_truncates_are_hard_linked() {
     let marks = ("replication-offset-checkpoint", "0\n1\na 0 20\n");
     let stopped = [marks, (".kafka_cleanshutdown", ""), ("meta.properties", "version=1")];
     let topic = TopicPartition::new("a", 0);
@@ -174,7 +183,8 @@ fn only_segments_that_apache_kafka_never_cuts_are_shared_with_it() {
         (&[marks, ("meta.properties", "version=1")][..], 20, false),
     ] {
         let dir = folder(files);
-        let found = KafkaDir::open(dir.path()).expect("a folder").is_settled(&topic, end);
+        let found =
+            KafkaDir::open(dir.path()).expect("a valid log directory").is_settled(&topic, end);
         assert_eq!(found, is_settled, "{files:?}, {end}");
     }
 }

@@ -1,5 +1,5 @@
-//! One file brought into the target: cloned where the file system can, linked where nobody will ever
-//! write to it again, else copied.
+//! Transfers one file into the target: by reflink if the file system supports it, by hard link if
+//! the file is immutable, and otherwise by copying.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -10,19 +10,19 @@ use rustix::io::Errno;
 
 use super::error::ImportFailure;
 
-/// How a file came.
+/// The method by which a file was transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// Both share the blocks until one writes.
+    /// A reflink: the files share their blocks until one is modified.
     Cloned,
-    /// Both names are of one file.
+    /// A hard link.
     Linked,
-    /// Byte for byte.
+    /// A full copy.
     Copied,
 }
 
-/// Brings the first `size` bytes of a file, or all of it. With `is_closed` neither side ever writes to
-/// it.
+/// Transfers the first `size` bytes of a file, or all of it if `size` is `None`. `is_closed` means
+/// that neither side will modify the file, which allows a hard link.
 pub(crate) fn bring(
     source: &Path,
     target: &Path,
@@ -43,14 +43,15 @@ pub(crate) fn bring(
         }
         return Ok(Way::Cloned);
     }
-    // One owner: a change of the owner of all of the target must not take the file from the source.
+    // Link only files that this user owns. Hard links share their owner, so a `chown` of the target
+    // would also change the source.
     let is_ours = about.uid() == rustix::process::geteuid().as_raw();
     if is_closed && is_ours && about.len() == size {
         drop(to);
         fs::remove_file(target).map_err(ImportFailure::io(target))?;
         match fs::hard_link(source, target) {
             Ok(()) => return Ok(Way::Linked),
-            // Another file system, or one without links.
+            // The target is on another file system, or hard links are not supported or permitted.
             Err(error) if is_refusal(&error) => {}
             Err(error) => return Err(ImportFailure::Io { path: target.to_owned(), error }),
         }
@@ -58,7 +59,8 @@ pub(crate) fn bring(
     let mut to = File::create(target).map_err(ImportFailure::io(target))?;
     let copied = io::copy(&mut from.take(size), &mut to).map_err(ImportFailure::io(target))?;
     if copied < size {
-        let error = io::Error::new(io::ErrorKind::UnexpectedEof, "the file became shorter");
+        let error =
+            io::Error::new(io::ErrorKind::UnexpectedEof, "the file was truncated during the copy");
         return Err(ImportFailure::Io { path: source.to_owned(), error });
     }
     Ok(Way::Copied)

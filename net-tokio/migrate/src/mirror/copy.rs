@@ -1,4 +1,4 @@
-//! One partition's copy on disk.
+//! The on-disk copy of one partition.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -13,25 +13,25 @@ use verdict_core::types::{Offset, PartitionId, TopicPartition};
 
 use crate::import::{DiskFolder, ImportFailure, write_files};
 
-/// Where in a batch its format's number is, and that of the only one since Kafka 0.11.
+/// The position of the magic byte in a batch. [`MAGIC`] is the record format used since Kafka 0.11.
 const MAGIC_AT: usize = 16;
 const MAGIC: u8 = 2;
-/// What says whose log a folder has.
+/// The file that contains the topic id of a partition directory.
 const PARTITION_METADATA: &str = "partition.metadata";
 
-/// The copy.
+/// A partition that is being copied into the target directory.
 pub(crate) struct Copy {
     root: PathBuf,
     folder: PathBuf,
     log: CopiedLog,
-    /// The segment file that was written to last, and may not be on disk yet.
+    /// The segment file that was last written to, and may not be synced yet.
     active: Option<PathBuf>,
-    /// Where the source's log ended when it was asked last; `None` before.
+    /// The source's high watermark in the latest Fetch response, or `None` before the first one.
     pub(super) high_watermark: Option<Offset>,
 }
 
 impl Copy {
-    /// Goes on with what is there of this partition, else begins at the source's first record.
+    /// Resumes an existing copy of the partition, or starts a new one at offset `begin`.
     pub(crate) fn open(
         root: &Path,
         id: PartitionId,
@@ -55,7 +55,8 @@ impl Copy {
             write_files(root, &before)?;
             CopiedLog::resume(&log, before)
         } else {
-            // Of an older topic of that name, or nothing.
+            // The directory does not exist, has no segments, or belongs to a deleted topic with the
+            // same name.
             if folder.exists() {
                 fs::remove_dir_all(&folder).map_err(ImportFailure::io(&folder))?;
             }
@@ -76,12 +77,12 @@ impl Copy {
         self.log.next_offset()
     }
 
-    /// How many offsets are missing, as far as is known.
+    /// Returns the number of offsets that are known to remain to be copied.
     pub(super) fn behind(&self) -> Offset {
         self.high_watermark.map_or(0, |end| (end - self.next_offset()).max(0))
     }
 
-    /// Whether nothing is missing of what the source had when it was asked last.
+    /// Returns whether the copy has reached the high watermark of the latest Fetch response.
     pub(super) fn is_whole(&self) -> bool {
         self.high_watermark.is_some() && self.behind() == 0
     }
@@ -101,8 +102,8 @@ impl Copy {
         self.change(changes)
     }
 
-    /// Makes the segment that came before durable when a new one begins: whoever goes on after a power loss
-    /// reads the last one again and believes the others.
+    /// Makes `path` the active segment and syncs the previous one. After a power loss, only the
+    /// last segment is validated again.
     fn write_to(&mut self, path: &Path) -> Result<(), ImportFailure> {
         if self.active.as_deref() != Some(path)
             && let Some(before) = self.active.replace(path.to_owned())
@@ -143,12 +144,13 @@ impl Copy {
         Ok(())
     }
 
-    /// Says what its producers are, where the source knows more of them than the batches.
+    /// Sets the producer state from a snapshot, which may include producers that the batches do not
+    /// show.
     pub(crate) fn remember(&mut self, snapshot: Bytes) {
         self.log.remember(snapshot);
     }
 
-    /// Ends it.
+    /// Completes the copy and writes the log's auxiliary files.
     pub(crate) fn finish(mut self, log_start: Offset) -> Result<ImportedLog, ImportFailure> {
         let (changes, log) = self.log.clone().finish(log_start);
         self.change(changes)?;
@@ -157,14 +159,14 @@ impl Copy {
     }
 }
 
-/// The base offset of a folder's last segment; `None` without one.
+/// Returns the base offset of the last segment in a directory, if there is one.
 fn last_base(folder: &Path) -> Option<Offset> {
     let names =
         fs::read_dir(folder).ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     names.filter_map(|name| name.strip_suffix(".log")?.parse().ok()).max()
 }
 
-/// Cuts what a process that died had begun to write, and makes the rest durable.
+/// Truncates a torn write left by a crash from the last segment, and syncs the segment.
 fn cut(folder: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
     let Some(last) = log.segments.last() else { return Ok(()) };
     let path = folder.join(log_name(last.base));

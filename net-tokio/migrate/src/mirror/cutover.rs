@@ -1,5 +1,6 @@
-//! The end of a copy: what the source is asked once nothing is missing, and the directory that comes of
-//! it. The source is asked for all of it first, so that a refusal can be followed by another try.
+//! The final step of a mirror: reads the remaining state from the source and completes the data
+//! directory. All requests are made before anything is written, so that a failed request can be
+//! retried.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,21 +18,23 @@ use crate::import::{ImportFailure, Metadata, Report, Target};
 
 /// `ConfigResource.Type` of topics.
 const TOPIC: i8 = 2;
-/// Producer ids that brokers may have been given and not used.
+/// The number of producer ids to skip, because brokers may have reserved ids that they have not
+/// used yet.
 const PRODUCER_IDS_AHEAD: i64 = 1_000_000;
 
-/// What the source says at last.
+/// The state that is read from the source at cutover.
 pub(super) struct Last {
-    /// The settings that each topic was given.
+    /// The config overrides of each topic.
     configs: BTreeMap<TopicId, BTreeMap<String, String>>,
     log_starts: BTreeMap<TopicPartition, Offset>,
     next_producer_id: i64,
 }
 
-/// Topics whose settings are asked for at the beginning.
+/// The maximum number of topics whose configs are requested in the permission check.
 const TRIED_MAX: usize = 100;
 
-/// Asks what the end will ask. A refusal should come now, and not when the clients have been stopped.
+/// Sends the requests that the cutover needs, so that an authorization failure is reported at
+/// startup and not after the clients have been stopped.
 pub(super) async fn rehearse(source: &mut Source, overview: &Overview) -> Result<(), ClientError> {
     let topics: BTreeSet<&str> =
         overview.partitions.keys().map(|topic| topic.topic.as_str()).collect();
@@ -41,7 +44,8 @@ pub(super) async fn rehearse(source: &mut Source, overview: &Overview) -> Result
     is_allowed(source.producer_id().await)
 }
 
-/// Whatever else is wrong may pass until the end: a broker that has just started has no producer ids.
+/// Fails only on authorization errors. Other errors may be transient: for example, a broker that
+/// has just started has no producer ids yet.
 fn is_allowed<T>(answer: Result<T, ClientError>) -> Result<(), ClientError> {
     use ErrorCode::{ClusterAuthorizationFailed, TopicAuthorizationFailed};
     match answer {
@@ -70,7 +74,7 @@ impl Last {
         Ok(Self { configs, log_starts, next_producer_id })
     }
 
-    /// Ends every copy, and writes the metadata of one node with these topics.
+    /// Completes every copy and writes single-node metadata with the copied topics.
     pub(super) fn write(
         mut self,
         target: Target,
@@ -80,10 +84,11 @@ impl Last {
     ) -> Result<Report, ImportFailure> {
         let mut kafka = KafkaMetadata::default();
         let mut note = |record: MetaRecord| {
-            kafka.apply(&record.encode()).expect("a record that was just written can be read");
+            kafka.apply(&record.encode()).expect("a record that was just encoded can be decoded");
         };
         for (name, initial) in SUPPORTED.iter().map(|feature| (feature.name, feature.initial)) {
-            // A cluster of ZooKeeper's time has none; the metadata log is ours.
+            // A ZooKeeper-based cluster has no feature levels. The metadata version is always
+            // Verdict's, because Verdict writes the metadata log.
             let is_ours = features.is_empty() || name == SUPPORTED[0].name;
             let told = features.get(name).copied().unwrap_or(0);
             let level = if is_ours { initial } else { told.min(initial) };
@@ -92,7 +97,8 @@ impl Last {
         let mut logs = Vec::new();
         let mut report = Report::default();
         for ((topic, id), copy) in copies {
-            // They are there until its first partition has taken them.
+            // The topic's first partition removes the configs, so the topic records are written
+            // once.
             if let Some(configs) = self.configs.remove(&id.topic_id) {
                 note(MetaRecord::Topic { name: topic.topic.clone(), id: id.topic_id });
                 for (key, value) in configs {

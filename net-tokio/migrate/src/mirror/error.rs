@@ -1,4 +1,4 @@
-//! Why a copy of a running cluster stops.
+//! The error type of `verdict mirror`.
 
 use std::path::PathBuf;
 
@@ -7,56 +7,61 @@ use verdict_core::types::TopicPartition;
 
 use crate::import::ImportFailure;
 
-/// Why a copy stops.
+/// An error that aborts a mirror.
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorFailure {
-    /// The source does not answer.
-    #[error("{from}: {error}")]
+    /// A request to the source cluster failed.
+    #[error("request to source cluster {from} failed: {error}")]
     Source {
-        /// The address.
+        /// The bootstrap address of the source.
         from: String,
-        /// What came instead.
+        /// The cause.
         error: ClientError,
     },
-    /// The source refuses a topic.
-    #[error("{from} does not let us read {topic}")]
+    /// The mirror is not authorized to read a topic.
+    #[error("not authorized to read topic {topic} on {from}")]
     Forbidden {
-        /// The address.
+        /// The bootstrap address of the source.
         from: String,
         /// The topic.
         topic: String,
     },
-    /// A partition has no leader, and is not left out.
+    /// A partition has no leader at cutover. The mirror does not skip partitions.
     #[error(
-        "no broker that {from} knows of leads {topic}: it cannot be copied, and is not left out"
+        "partition {topic} has no leader in source cluster {from}; the mirror cannot finish \
+             without it"
     )]
     Leaderless {
-        /// The address.
+        /// The bootstrap address of the source.
         from: String,
         /// The partition.
         topic: TopicPartition,
     },
-    /// The address leads to another cluster than before.
-    #[error("{from} is of another cluster now: {told} instead of {known}. The copy stays as it is")]
+    /// The cluster id of the source has changed.
+    #[error(
+        "the cluster id of {from} changed from {known} to {told}; the data copied so far is \
+         unchanged"
+    )]
     OtherCluster {
-        /// The address.
+        /// The bootstrap address of the source.
         from: String,
-        /// The cluster's id.
+        /// The current cluster id.
         told: String,
-        /// What it was.
+        /// The original cluster id.
         known: String,
     },
-    /// The source has lost what the copy still has.
+    /// The source has lost records that were already copied.
     #[error(
-        "{from} has fewer records of {topic} than were copied from it. The copy stays as it is; to begin \
-         that partition anew, remove {}", folder.display()
+        "partition {topic} on {from} ends before the offset already copied, so the source \
+             has lost records; the copy is unchanged, and to copy the partition again, remove \
+             {}", folder.display()
     )]
     Shorter {
-        /// The address.
+        /// The bootstrap address of the source.
         from: String,
         /// The partition.
         topic: TopicPartition,
-        /// Where its copy is.
+        /// The partition directory of the copy.
         folder: PathBuf,
     },
     /// The target cannot be written.
@@ -65,7 +70,7 @@ pub enum MirrorFailure {
 }
 
 impl MirrorFailure {
-    /// Whether it is worth another try.
+    /// Returns whether the error may be transient.
     pub(super) const fn may_pass(&self) -> bool {
         matches!(self, Self::Source { .. } | Self::Leaderless { .. })
     }

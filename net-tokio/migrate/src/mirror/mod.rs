@@ -1,8 +1,9 @@
-//! `verdict mirror`: a running cluster copied into a data directory, with the offsets, timestamps and
-//! producers of its batches, until it is told to stop and has caught up.
+//! `verdict mirror`: copies a running cluster into a data directory, preserving offsets, timestamps
+//! and producer ids. It runs until it is asked to stop and has caught up.
 //!
-//! It reads what replicas read: every batch as it stands in the log, markers too, and the logs of the
-//! coordinators, so that groups and transactions come along as they are.
+//! The mirror copies the same data as a follower replica: every batch as stored in the log,
+//! including transaction markers and the internal topics. Groups and transactions are therefore
+//! preserved.
 
 mod copy;
 mod cutover;
@@ -22,34 +23,34 @@ use self::cutover::{Last, rehearse};
 pub use self::error::MirrorFailure;
 use crate::import::{Report, Target};
 
-/// Whom the cluster sees.
+/// The client id sent to the source cluster.
 const CLIENT_ID: &str = "verdict-mirror";
 
-/// Partitions asked for at once.
+/// The maximum number of partitions per Fetch request.
 const PARTITIONS_PER_FETCH: usize = 256;
-/// How long a Fetch waits when there is nothing new anywhere.
+/// The maximum wait time of a Fetch request when no partition has new records.
 const FETCH_WAIT_MS: i32 = 500;
-/// Passes after which topics are listed again: at half a second each when nothing is new.
+/// The number of fetch passes between metadata refreshes. An idle pass takes half a second.
 const PASSES_PER_LIST: u32 = 10;
-/// Rest after the source could not be asked, or had nothing to be asked for.
+/// The backoff after a failed request, or when there are no partitions to fetch.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often that is tried once the copy is to end.
+/// The maximum number of consecutive retries once the mirror has been asked to stop.
 const LAST_TRIES: u32 = 30;
 
-/// A copy of a running cluster.
+/// The parameters for mirroring a running cluster.
 #[derive(Clone, Debug)]
 pub struct Mirror {
-    /// `host:port` of one of its brokers.
+    /// The `host:port` of a broker in the source cluster.
     pub from: String,
-    /// The data directory that comes to be.
+    /// The data directory to create.
     pub target: PathBuf,
-    /// How one gets into the source.
+    /// The TLS and SASL configuration for connecting to the source.
     pub entry: Entry,
 }
 
 type Copies = BTreeMap<(TopicPartition, PartitionId), Copy>;
 
-/// The copy of a partition by its name, of which there is one.
+/// Returns the copy of a partition. There is at most one per topic name and partition index.
 fn copy_of<'a>(copies: &'a mut Copies, topic: &TopicPartition) -> Option<&'a mut Copy> {
     let first = PartitionId { topic_id: TopicId(0), partition: 0 };
     let (key, copy) = copies.range_mut((topic.clone(), first)..).next()?;
@@ -57,12 +58,12 @@ fn copy_of<'a>(copies: &'a mut Copies, topic: &TopicPartition) -> Option<&'a mut
 }
 
 impl Mirror {
-    /// Copies until `is_over` and nothing is missing. `tell` is given how many partitions there are and
-    /// how many offsets are missing.
+    /// Copies until `should_stop` returns true and the mirror has caught up. `on_progress` receives
+    /// the number of partitions and the total lag.
     ///
     /// # Errors
-    /// When the target cannot be written, or the source does not answer at the start or the end. Run
-    /// again, it goes on where it was.
+    /// Fails if the target cannot be written, or if the source is unavailable at the start or at
+    /// cutover. Running it again resumes the copy.
     pub async fn run(
         &self,
         is_over: impl Fn() -> bool,
@@ -100,7 +101,7 @@ impl Mirror {
                 Err(failure) if failure.may_pass() && (!is_last || failures < LAST_TRIES) => {
                     failures += 1;
                     pass = 0;
-                    tracing::warn!("{failure}; trying again");
+                    tracing::warn!(error = %failure, "failed to read from the source cluster; retrying");
                     tokio::time::sleep(RETRY_PAUSE).await;
                     continue;
                 }
@@ -122,7 +123,7 @@ impl Mirror {
         Err(MirrorFailure::OtherCluster { from: self.from.clone(), told, known })
     }
 
-    /// Opens copies of new partitions, and lets go of those whose topic is gone.
+    /// Opens a copy for each new partition and drops the copies of deleted topics.
     async fn open(
         &self,
         target: &Target,
@@ -149,7 +150,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// Asks every leader once for what is new.
+    /// Fetches new batches once from every leader.
     async fn pass(
         &self,
         source: &mut Source,
@@ -171,7 +172,7 @@ impl Mirror {
         }
         let mut is_idle = true;
         for (leader, mut wanted) in wanted {
-            // An answer has room for some only: each is the first in its turn.
+            // A response has a size limit, so rotate the partitions to let each of them be first.
             let count = wanted.len();
             wanted.rotate_left(turn % count);
             for some in wanted.chunks(PARTITIONS_PER_FETCH) {
@@ -185,7 +186,8 @@ impl Mirror {
                             copy.high_watermark = Some(found.high_watermark);
                             copy.take(found.batches)?;
                         }
-                        // Retention was faster, or somebody deleted records.
+                        // Retention or DeleteRecords may have removed records before they were
+                        // copied.
                         ErrorCode::OffsetOutOfRange => {
                             let start = source.log_start(leader, &found.topic).await;
                             let start = start.map_err(from)?;
@@ -212,8 +214,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Says why a partition ends before its copy does: its topic was made anew since the topics were
-    /// listed, which the next list shows, or it lost records.
+    /// Determines why a source partition ends before its copy. Either the topic was recreated since
+    /// the last metadata refresh, which is retriable, or the source lost records.
     async fn shorter(
         &self,
         source: &mut Source,

@@ -1,4 +1,4 @@
-//! The limits of connections, as settings and metadata have them.
+//! Connection limits, from the broker configuration and the client quotas.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -6,21 +6,21 @@ use std::net::{IpAddr, ToSocketAddrs};
 use verdict_core::config::BrokerConfig;
 use verdict_core::quota::{Entity, Name, QuotaKey, Quotas, Window};
 
-/// All of them.
+/// All limits on the number and creation rate of connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) most: usize,
     pub(super) most_per_ip: usize,
     pub(super) most_of: BTreeMap<IpAddr, usize>,
-    /// New ones a second; `None` for as many as want to.
+    /// The broker-wide limit on new connections per second, or `None` if unlimited.
     pub(crate) rate: Option<f64>,
     pub(crate) rates_of: AddressRates,
-    /// For each door: how many at a time, and how many new ones a second.
+    /// For each listener, the maximum number of connections and of new connections per second.
     pub(crate) doors: Vec<(usize, Option<f64>)>,
     pub(crate) window: Window,
 }
 
-/// New connections a second that may come from an address.
+/// The connection creation rate quotas per IP address.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AddressRates {
     by_address: BTreeMap<IpAddr, f64>,
@@ -28,7 +28,7 @@ pub(crate) struct AddressRates {
 }
 
 impl AddressRates {
-    /// What the metadata say.
+    /// Reads the `connection_creation_rate` quotas.
     pub(crate) fn read(quotas: &Quotas) -> Self {
         let mut rates = Self::default();
         for (Entity { address, .. }, limits) in quotas.iter() {
@@ -36,7 +36,8 @@ impl AddressRates {
             match (address, limit.map(|limit| limit.value())) {
                 (Some(Name::Default), Some(limit)) => rates.default = Some(limit),
                 (Some(Name::Is(address)), Some(limit)) => {
-                    // Those that are no addresses are refused when somebody sets them.
+                    // Invalid addresses are rejected when the quota is set, so they can be skipped
+                    // here.
                     rates
                         .by_address
                         .extend(address.parse().map(|address: IpAddr| (address, limit)));
@@ -53,8 +54,8 @@ impl AddressRates {
 }
 
 impl Limits {
-    /// Those of the settings, and `max` connections at most; `doors` are those of each listener. Looks up
-    /// hosts that have names.
+    /// Reads the limits from the broker configuration and caps the total at `max`. `listeners` has
+    /// the limits of each listener. Resolves the host names in `max.connections.per.ip.overrides`.
     pub(crate) fn read(
         broker: &BrokerConfig,
         doors: Vec<(usize, i32)>,
@@ -68,7 +69,9 @@ impl Limits {
                 Ok(found) => found.collect(),
                 Err(error) => {
                     tracing::warn!(
-                        "max.connections.per.ip.overrides: {host} holds for nobody: {error}"
+                        %host,
+                        %error,
+                        "failed to resolve a host in max.connections.per.ip.overrides; ignoring it"
                     );
                     Vec::new()
                 }
@@ -76,7 +79,8 @@ impl Limits {
             found.into_iter().map(move |address| (address.ip().to_canonical(), number(limit)))
         });
         Self {
-            // Who closed the door by a setting needs it to open the door again.
+            // Allow at least one connection, so that an operator who set the limit to 0 can connect
+            // to raise it.
             most: number(broker.max_connections).max(1).min(max),
             most_per_ip: number(broker.max_connections_per_ip),
             most_of: most_of.collect(),

@@ -7,10 +7,10 @@ use verdict_transport::listeners::OF_ONE;
 use crate::config::connection_limits::AddressRates;
 use crate::config::listener_security::Guard;
 
-/// What the metadata say of listeners and connections.
+/// The dynamic listener and connection configs and the connection rate quotas.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct LiveSettings {
-    /// Names and values, the weaker first.
+    /// Names and values, in order of increasing precedence.
     given: Vec<(String, String)>,
     pub(crate) rates: AddressRates,
 }
@@ -33,13 +33,13 @@ impl LiveSettings {
         self.given.iter().filter(move |(name, _)| name.starts_with(&own))
     }
 
-    /// Those of a listener that say how one gets in, and not how many.
+    /// Returns the security configs of a listener, that is, all except its connection limits.
     pub(crate) fn of_entry(&self, name: &str) -> Vec<(String, String)> {
         let own = self.of_listener(name);
         own.filter(|(name, _)| !name.contains(".max.connection")).cloned().collect()
     }
 
-    /// How many may connect by a listener at a time, and how many a second.
+    /// Returns a listener's maximum number of connections and of new connections per second.
     pub(crate) fn door(&self, name: &str, guard: &Guard) -> (usize, i32) {
         let of = |last: &str| self.of_listener(name).rfind(|(name, _)| name.ends_with(last));
         let most = of(".max.connections").and_then(|(_, value)| value.trim().parse().ok());
@@ -49,12 +49,12 @@ impl LiveSettings {
         (most.unwrap_or(*connections_max), rate.unwrap_or(*connection_rate_max))
     }
 
-    /// The settings of the start, with these over them.
+    /// Returns the static broker configuration with the dynamic configs applied.
     pub(crate) fn over(&self, broker: &BrokerConfig) -> BrokerConfig {
         let mut broker = broker.clone();
         for (name, value) in &self.given {
-            // The node has taken them, so they can be set.
-            broker.set(name, value).unwrap_or(());
+            // The node has already validated these configs, so the result can be ignored.
+            let _ = broker.set(name, value);
         }
         broker
     }

@@ -1,4 +1,4 @@
-//! What a listener asks of its clients before they are served: TLS, a login, both or nothing.
+//! The security configuration of a listener: TLS, SASL, both or neither.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -18,24 +18,24 @@ const BUILDER: &str = "principal.builder.class";
 const OWN_BUILDER: &str =
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
-/// One listener's.
+/// The security configuration and connection limits of one listener.
 #[derive(Debug)]
 pub struct Guard {
     pub(crate) protocol: Protocol,
     pub(crate) tls: Option<Tls>,
     pub(crate) sasl: Option<Sasl>,
-    /// Makes users' names of certificates.
+    /// Maps certificate subjects to principal names.
     rules: Rules,
-    /// How long who is refused waits for the answer.
+    /// The delay before responding to a failed authentication.
     pub(crate) refusal_delay: Duration,
-    /// Most connections at a time by this listener.
+    /// The maximum number of concurrent connections on this listener.
     pub(crate) connections_max: usize,
-    /// Most new ones a second.
+    /// The maximum number of new connections per second on this listener.
     pub(crate) connection_rate_max: i32,
 }
 
 impl Guard {
-    /// Asks for nothing.
+    /// Returns the configuration of a plaintext listener without authentication or limits.
     pub(crate) fn open() -> Self {
         Self {
             protocol: Protocol::Plaintext,
@@ -48,7 +48,7 @@ impl Guard {
         }
     }
 
-    /// What the properties say of a listener; what deserves a warning goes to `warnings`.
+    /// Reads a listener's configuration from the properties. Appends any warnings to `warnings`.
     pub(crate) fn read(
         (name, protocol): (&str, Protocol),
         properties: &Properties,
@@ -57,15 +57,16 @@ impl Guard {
         let scope = properties.of_listener(name);
         let mut refused = Vec::new();
         if scope.get(BUILDER).is_some_and(|class| class != OWN_BUILDER) {
-            let reason =
-                "this class is not here to name users: take the line out for Apache Kafka's own";
+            let reason = "custom principal builders are not supported: remove this property to use \
+                     Kafka's default";
             refused.push(scope.refuse(BUILDER, reason));
         }
         let rules = Rules::read(scope.get(RULES));
         let rules = rules.map_err(|reason| refused.push(scope.refuse(RULES, reason)));
         let delay = scope.parsed("connection.failed.authentication.delay.ms", 100);
         let delay = delay.map_err(|refusal| refused.push(refusal));
-        // The general ones are for all listeners together.
+        // Read only the listener-prefixed properties. The unprefixed ones limit the total across
+        // all listeners.
         let most = own(&scope, MOST, usize::MAX).map_err(|refusal| refused.push(refusal));
         let rate = own(&scope, RATE, i32::MAX).map_err(|refusal| refused.push(refusal));
         let tls = protocol.is_encrypted().then(|| Tls::read(name, &scope, protocol, warnings));
@@ -90,12 +91,12 @@ impl Guard {
         }
     }
 
-    /// Who has shown a certificate with this subject; `None` when no rule has a name for it.
+    /// Returns the principal for a certificate subject, or `None` if no mapping rule matches.
     pub(crate) fn principal(&self, subject: &str) -> Option<Principal> {
         self.rules.name(subject).map(|name| Principal::user(&name))
     }
 
-    /// What a client has to show to be served.
+    /// Returns the authentication that this listener requires.
     pub(crate) fn asks(&self) -> Asks {
         match (&self.sasl, &self.tls) {
             (Some(sasl), _) if sasl.believes_everybody() => Asks::AnyName,
@@ -106,18 +107,20 @@ impl Guard {
     }
 }
 
-/// A number that holds for one listener alone.
+/// Parses a listener-prefixed numeric property, without falling back to the unprefixed name.
 fn own<T: FromStr>(scope: &Scope<'_>, name: &str, otherwise: T) -> Result<T, Refusal> {
     let Some(number) = scope.own(name) else { return Ok(otherwise) };
-    number.parse().map_err(|_| scope.refuse_own(name, format!("`{number}` is no number")))
+    number
+        .parse()
+        .map_err(|_| scope.refuse_own(name, format!("invalid value `{number}`, expected a number")))
 }
 
-/// What a client has to show.
+/// The authentication that a listener requires of its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asks {
-    /// Who it is, and that this is true.
+    /// The client must prove its identity.
     Proof,
-    /// Who it is, and it is believed.
+    /// The client must state an identity, which is not verified.
     AnyName,
     Nothing,
 }

@@ -1,7 +1,8 @@
-//! What a server is told: the core's settings under Kafka's names, and where to listen and store.
+//! The server configuration: the core's broker config, the listeners and the data directory, all
+//! set with Kafka's property names.
 //!
-//! A property has one owner: [`BrokerConfig`] has what the core reads, [`Listeners`] where to listen,
-//! [`Asked`] what else is acted upon.
+//! Each property has one owner. [`BrokerConfig`] holds those that the core reads, [`Listeners`] the
+//! listener addresses, and [`Asked`] the other properties that the server uses.
 
 pub(crate) mod connection_limits;
 pub(crate) mod dynamic;
@@ -29,30 +30,33 @@ pub use self::sources::Given;
 use crate::config::listener_security::{Asks, Guard};
 use crate::logging;
 
-/// Everything a server needs to know before it starts.
+/// The complete configuration of a server.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `HOST:PORT` to listen on; port 0 asks for a free one.
+    /// The `HOST:PORT` of the first listener. Port 0 selects a free port.
     pub listen: String,
-    /// Host and port that clients are told; `None` stands for where the server listens.
+    /// The advertised host and port of the first listener. `None` advertises the bound address.
     pub advertise: Option<HostPort>,
-    /// Listeners beside the first. Their clients are told their own addresses.
+    /// The additional listeners, each with its own advertised address.
     pub further: Vec<Listener>,
-    /// The name of the first one; PLAINTEXT without any.
+    /// The name of the first listener. Defaults to PLAINTEXT.
     pub first_name: Option<String>,
-    /// What each of them asks of its clients, the first one's first; nothing where there is none.
+    /// The security configuration of each listener, in order. A listener without an entry uses
+    /// plaintext without authentication.
     pub guards: Vec<Arc<Guard>>,
-    /// The core's settings. Address and entropy are filled in at the start of a life.
+    /// The core's configuration. The advertised address and the entropy are filled in when the
+    /// server starts.
     pub broker: BrokerConfig,
-    /// The properties that decide where to listen; [`Self::finish`] turns them into the first three.
+    /// The listener properties. [`Self::finish`] resolves them into `listen`, `advertise` and
+    /// `further`.
     pub listeners: Listeners,
-    /// The other properties that the server itself acts upon.
+    /// The other properties that the server uses.
     pub asked: Asked,
-    /// Most connections at a time, whatever `max.connections` says.
+    /// A hard limit on concurrent connections, which applies in addition to `max.connections`.
     pub connections_max: usize,
 }
 
-/// A listener that is served.
+/// A listener with its bound and advertised addresses.
 pub(crate) struct Served {
     pub(crate) name: String,
     pub(crate) local: SocketAddr,
@@ -75,25 +79,25 @@ impl Default for Settings {
     }
 }
 
-/// Why settings are refused. Each names its culprit.
+/// An invalid configuration. Each error names the offending property.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
-    /// A property, or two that do not go together.
+    /// An invalid property, or two properties that conflict.
     #[error(transparent)]
     Property(#[from] ConfigError),
-    /// A line of a settings file.
+    /// An invalid line in a properties file.
     #[error(transparent)]
     File(#[from] FileError),
-    /// Where to listen, or something else that a server cannot do.
+    /// An invalid listener or other server property.
     #[error("{0}")]
     Listeners(String),
 }
 
 impl Settings {
-    /// Sets one property by its name.
+    /// Sets one property by name.
     ///
     /// # Errors
-    /// An unknown name or an unfit value.
+    /// Fails if the name is unknown or the value is invalid.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         self.broker.set(name, value)?;
         if !self.listeners.set(name, value) {
@@ -102,10 +106,10 @@ impl Settings {
         Ok(())
     }
 
-    /// Sets what a properties file says, all of it or nothing; what deserves a warning.
+    /// Applies the contents of a properties file atomically. Returns the warnings.
     ///
     /// # Errors
-    /// The first line that is refused, or two values that do not go together.
+    /// Returns the first invalid line, or a conflict between two values.
     pub fn apply_properties(&mut self, text: &str) -> Result<Vec<String>, FileError> {
         let ignored = self.broker.apply_properties(text)?;
         for entry in entries(text) {
@@ -117,22 +121,22 @@ impl Settings {
         Ok(warnings.map(ToString::to_string).collect())
     }
 
-    /// Checks the whole once everything is set, and decides where to listen; what deserves a
-    /// warning.
+    /// Validates the configuration and resolves the listeners, once all properties are set. Returns
+    /// the warnings.
     ///
     /// # Errors
-    /// The first of [`Self::settle`].
+    /// Returns the first error of [`Self::settle`].
     pub fn finish(&mut self) -> Result<Vec<String>, SettingError> {
         self.broker.validate()?;
         let first = |refused: Vec<Refusal>| refused.first().map(ToString::to_string);
         self.settle().map_err(|refused| SettingError::Listeners(first(refused).unwrap_or_default()))
     }
 
-    /// Checks the whole once everything is set, and decides where to listen and who the node is;
-    /// what deserves a warning.
+    /// Validates the configuration and resolves the listeners and the node id, once all properties
+    /// are set. Returns the warnings.
     ///
     /// # Errors
-    /// All that cannot be obeyed, so that it can be mended in one go.
+    /// Returns all errors, so that they can be fixed together.
     pub fn settle(&mut self) -> Result<Vec<String>, Vec<Refusal>> {
         let mut refused: Vec<Refusal> =
             self.broker.contradictions().iter().filter_map(of_contradiction).collect();
@@ -161,7 +165,8 @@ impl Settings {
         if refused.is_empty() { Ok(warnings) } else { Err(refused) }
     }
 
-    /// What a listener asks of its clients when these settings go over its own.
+    /// Builds the security configuration of a listener with the given properties overriding the
+    /// static ones.
     pub(crate) fn guard_with<'a>(
         &self,
         name: &str,
@@ -181,10 +186,10 @@ impl Settings {
         Ok(Arc::new(guard))
     }
 
-    /// Takes the listeners of a settings file; without any, it stays as it is.
+    /// Sets the listeners. Does nothing if `all` is empty.
     fn listen_on(&mut self, all: Vec<Listener>) {
         let mut all = all.into_iter().map(|mut listener| {
-            // An address of every kind has no name; Apache Kafka tells the machine's.
+            // Like Kafka, advertise the machine's host name if the host is empty.
             let told = listener.advertise.take().unwrap_or_else(|| listener.listen.clone());
             listener.advertise = match told {
                 (host, port) if host.is_empty() => machine_name().map(|name| (name, port)),
@@ -200,26 +205,26 @@ impl Settings {
         self.further = all.collect();
     }
 
-    /// The folder that the properties name for data; `None` when they name none.
+    /// Returns the data directory from `log.dirs` or `log.dir`, if either is set.
     ///
     /// # Errors
-    /// When they name several.
+    /// Fails if the property lists several directories or an empty path.
     pub fn data_dir(&self) -> Result<Option<PathBuf>, Refusal> {
         self.asked.data_dir()
     }
 
-    /// The bucket that this broker shares with others; `None` for one that is alone.
+    /// Returns the cluster's bucket, or `None` for a standalone broker.
     #[must_use]
     pub fn bucket(&self) -> Option<&str> {
         self.asked.bucket()
     }
 
-    /// Everything that was set, as it was written.
+    /// Returns all properties that were set, with their raw values.
     pub(crate) fn properties(&self) -> &Properties {
         self.asked.properties()
     }
 
-    /// The name of each listener, and what it speaks.
+    /// Returns the name and security protocol of each listener.
     pub(crate) fn spoken(&self) -> Vec<(String, Protocol)> {
         let further = self.further.iter().map(|one| one.name.clone());
         let protocols = self.guards.iter().map(|guard| guard.protocol);
@@ -231,13 +236,13 @@ impl Settings {
         self.first_name.clone().unwrap_or_else(|| Protocol::Plaintext.name().to_owned())
     }
 
-    /// Whether anybody has said which node this is.
+    /// Returns whether the node id was set explicitly.
     pub fn has_node_id(&self) -> bool {
         self.asked.has_node_id()
     }
 
-    /// Listeners whose clients are told an address that leads them to themselves, unless they are on
-    /// this machine.
+    /// Returns a warning for each listener that binds to all interfaces but advertises a loopback
+    /// address, which remote clients cannot use.
     #[must_use]
     pub fn misleading(&self) -> Vec<String> {
         let first = (self.listen.clone(), self.advertise.clone());
@@ -251,15 +256,17 @@ impl Settings {
             (is_open && is_loopback(&told.0)).then(|| {
                 let told = listeners::address(&told);
                 format!(
-                    "{listen} takes clients of other machines, and tells them to connect to {told}, \
-                     which is theirs: set advertised.listeners, or --advertise HOST:PORT"
+                    "listener {listen} accepts remote clients but advertises the loopback \
+                         address {told}, which they cannot use: set advertised.listeners or \
+                         --advertise HOST:PORT"
                 )
             })
         };
         std::iter::once(first).chain(further).filter_map(misleads).collect()
     }
 
-    /// Where other machines may do everything without showing who they are; `None` for nowhere.
+    /// Returns the non-loopback addresses on which clients have full access without authenticating,
+    /// or `None` if there are none.
     #[must_use]
     pub fn open_to_everybody(&self) -> Option<String> {
         let BrokerConfig { authorizer_class_name, super_users, .. } = &self.broker;
@@ -281,13 +288,13 @@ impl Settings {
         (!open.is_empty()).then(|| open.join(" and "))
     }
 
-    /// How long a silent connection is kept; `None` when for good.
+    /// Returns the idle timeout of connections, or `None` if it is disabled.
     #[must_use]
     pub fn max_idle(&self) -> Option<Duration> {
         u64::try_from(self.broker.connections_max_idle_ms).ok().map(Duration::from_millis)
     }
 
-    /// The core's settings for one life.
+    /// Returns the core's configuration for one run of the server.
     #[must_use]
     pub fn broker_config(&self, local: SocketAddr, entropy: u128) -> BrokerConfig {
         let mut broker = self.broker.clone();
@@ -297,14 +304,14 @@ impl Settings {
         broker.listen_address = local.to_string();
         broker.entropy = entropy;
         if self.bucket().is_some() {
-            // The bucket keeps what is acknowledged; what is here may go.
+            // Acknowledged data is durable in the bucket, so the local cache needs no fsync.
             broker.verdict_durability = Durability::Os;
         }
         broker.log_levels = logging::levels();
         broker
     }
 
-    /// The name of each listener, where it listens and what its clients are told.
+    /// Returns the name, bound address and advertised address of each listener.
     pub(crate) fn served(&self, locals: &[SocketAddr]) -> Vec<Served> {
         let first = Served {
             name: self.name_of_first(),
@@ -333,8 +340,9 @@ fn of_contradiction(error: &ConfigError) -> Option<Refusal> {
     }
 }
 
-/// What clients of a listener are told that is bound to `local`: what was set, or where it listens.
-/// A wildcard is nothing a client can connect to, and becomes the loopback address.
+/// Returns the advertised address of a listener bound to `local`: the configured one, or else the
+/// listen address. Clients cannot connect to a wildcard address, so it is replaced with the
+/// loopback address.
 fn told(listen: &str, advertise: Option<&HostPort>, local: SocketAddr) -> HostPort {
     let port = |port| if port == 0 { local.port() } else { port };
     match (advertise, listeners::host_and_port(listen)) {
@@ -346,7 +354,7 @@ fn told(listen: &str, advertise: Option<&HostPort>, local: SocketAddr) -> HostPo
     }
 }
 
-/// This machine's name, if it leads here.
+/// Returns this machine's host name, if it resolves.
 fn machine_name() -> Option<String> {
     let name = rustix::system::uname().nodename().to_str().ok()?.to_owned();
     (name.as_str(), 0).to_socket_addrs().ok()?.next()?;
@@ -358,7 +366,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_are_told_an_address_they_can_reach() {
+    fn advertised_address_is_one_that_clients_can_reach() {
         let table = [
             ("127.0.0.1:9092", "127.0.0.1:9092", None, ("127.0.0.1", 9092)),
             ("0.0.0.0:0", "0.0.0.0:4711", None, ("127.0.0.1", 4711)),
@@ -382,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn values_out_of_range_are_refused_with_the_name() {
+    fn out_of_range_value_is_rejected_with_property_name() {
         for (name, value) in [
             ("socket.request.max.bytes", "0"),
             ("socket.request.max.bytes", "3000000000"),
@@ -395,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_properties_file_of_apache_kafka_is_usable() {
+    fn kafka_properties_file_is_accepted() {
         let mut settings = Settings::default();
         let text = "process.roles=broker,controller\nbroker.id=3\n\
             controller.quorum.voters=3@127.0.0.1:19093\n\
@@ -418,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_for_others_that_leads_them_to_themselves_is_told() {
+    fn wildcard_listener_with_loopback_advertised_address_warns() {
         for (listen, advertise, is_misleading) in [
             ("0.0.0.0:1", None, true),
             (":1", None, true),
@@ -435,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_for_others_that_asks_for_no_proof_is_open_to_everybody() {
+    fn remote_listener_without_authentication_is_reported() {
         const PROVEN: &str = "SCRAM-SHA-256";
         const BELIEVED: &str = "SCRAM-SHA-256,OAUTHBEARER";
         let rights =
@@ -470,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_without_a_host_tells_this_machines_name() {
+    fn listener_without_host_advertises_the_host_name() {
         let mut settings = Settings::default();
         settings.set("listeners", "PLAINTEXT://:9092").expect("known");
         settings.finish().expect("usable");

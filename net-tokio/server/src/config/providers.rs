@@ -1,7 +1,7 @@
-//! Fills in `${name:key}` and `${name:path:key}` as Apache Kafka's own config providers do: from the
-//! environment, a properties file, or a folder with a file for each key.
+//! Resolves `${name:key}` and `${name:path:key}` like Kafka's built-in config providers: from the
+//! environment, a properties file, or a directory with one file per key.
 //!
-//! What a provider does not know stays as it is written.
+//! A reference that a provider cannot resolve is left unchanged.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -11,10 +11,10 @@ use verdict_core::config::entries;
 
 use super::Refusal;
 
-/// A variable of the environment.
+/// A function that looks up an environment variable.
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Those that `config.providers` names.
+/// The providers listed in `config.providers`.
 pub(super) struct Providers<'a> {
     by_name: BTreeMap<String, Provider>,
     environment: Environment<'a>,
@@ -22,17 +22,17 @@ pub(super) struct Providers<'a> {
 }
 
 enum Provider {
-    /// `EnvVarConfigProvider`; only variables that fit as a whole.
+    /// `EnvVarConfigProvider`, restricted to variables whose whole name matches the pattern.
     Environment(Option<Regex>),
-    /// `FileConfigProvider`; only below these.
+    /// `FileConfigProvider`, restricted to the allowed paths.
     File(Allowed),
-    /// `DirectoryConfigProvider`; only below these.
+    /// `DirectoryConfigProvider`, restricted to the allowed paths.
     Directory(Allowed),
-    /// Somebody else's class, which cannot be run.
+    /// A custom provider class, which Verdict cannot run.
     Foreign(String),
 }
 
-/// What `allowed.paths` says; `None` for every path.
+/// The value of `allowed.paths`. `None` allows every path.
 type Allowed = Option<Vec<PathBuf>>;
 
 const OF_KAFKA: &str = "org.apache.kafka.common.config.provider.";
@@ -40,7 +40,7 @@ const OF_KAFKA: &str = "org.apache.kafka.common.config.provider.";
 const VARIABLE: &str = r"\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}";
 
 impl<'a> Providers<'a> {
-    /// Reads what the properties say of them, and what cannot be obeyed in that.
+    /// Reads the provider definitions from the properties. Also returns the errors in them.
     pub(super) fn read<'p>(
         value: impl Fn(&str) -> Option<&'p str>,
         environment: Environment<'a>,
@@ -64,10 +64,10 @@ impl<'a> Providers<'a> {
         (Self { by_name, environment, variable }, refused)
     }
 
-    /// A value with all in place that is known.
+    /// Returns `value` with all resolvable references replaced.
     ///
     /// # Errors
-    /// Why something cannot be looked up.
+    /// Returns the reason if a lookup fails.
     pub(super) fn fill_in(&self, value: &str) -> Result<String, String> {
         let (mut filled, mut done) = (String::new(), 0);
         for found in self.variable.captures_iter(value) {
@@ -115,7 +115,7 @@ impl Provider {
         })
     }
 
-    /// What a key stands for; `None` when it is not known, or may not be.
+    /// Returns the value of a key, or `None` if it is unknown or not allowed.
     fn look_up(
         &self,
         path: Option<&str>,
@@ -124,16 +124,17 @@ impl Provider {
     ) -> Result<Option<String>, String> {
         let path = path.filter(|path| !path.is_empty());
         match (self, path) {
-            (Self::Environment(_), Some(path)) => {
-                Err(format!("variables of the environment have no path, so `{path}:` is wrong"))
-            }
+            (Self::Environment(_), Some(path)) => Err(format!(
+                "EnvVarConfigProvider does not accept a path: remove `{path}:` from the \
+                     reference"
+            )),
             (Self::Environment(allowed), None) => {
                 let may_be_known = allowed.as_ref().is_none_or(|pattern| pattern.is_match(key));
                 Ok(if may_be_known { environment(key) } else { None })
             }
             (Self::File(allowed), Some(path)) if is_allowed(allowed, path) => {
-                let text =
-                    std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
+                let text = std::fs::read_to_string(path)
+                    .map_err(|error| format!("failed to read {path}: {error}"))?;
                 let last = entries(&text).into_iter().rfind(|entry| entry.name == key);
                 Ok(last.map(|entry| entry.value))
             }
@@ -143,12 +144,14 @@ impl Provider {
                     return Ok(None);
                 }
                 let text = std::fs::read_to_string(&file);
-                text.map(Some).map_err(|error| format!("{}: {error}", file.display()))
+                text.map(Some)
+                    .map_err(|error| format!("failed to read {}: {error}", file.display()))
             }
             (Self::File(_) | Self::Directory(_), _) => Ok(None),
             (Self::Foreign(class), _) => Err(format!(
-                "{class} is not here to fill in {key}: write the value itself, or take one of Apache \
-                 Kafka's providers (EnvVar, File, Directory)"
+                "cannot resolve {key}: config provider {class} is not supported; set the \
+                     value directly, or use EnvVarConfigProvider, FileConfigProvider or \
+                     DirectoryConfigProvider"
             )),
         }
     }
@@ -157,8 +160,8 @@ impl Provider {
 fn allowed_path(key: &str, path: &str) -> Result<PathBuf, Refusal> {
     let found = Path::new(path);
     let reason = match () {
-        () if !found.is_absolute() => format!("`{path}` is not absolute"),
-        () if !found.exists() => format!("`{path}` does not exist"),
+        () if !found.is_absolute() => format!("path `{path}` is not absolute"),
+        () if !found.exists() => format!("path `{path}` does not exist"),
         () => return Ok(plain(found)),
     };
     Err(Refusal::new(key, reason))
@@ -169,7 +172,7 @@ fn is_allowed(allowed: &Allowed, path: &str) -> bool {
     allowed.as_ref().is_none_or(|allowed| allowed.iter().any(|folder| path.starts_with(folder)))
 }
 
-/// A path without `.` and `..`, which could lead out of what is allowed.
+/// Removes `.` and `..` components, which could otherwise escape the allowed paths.
 fn plain(path: &Path) -> PathBuf {
     path.components().fold(PathBuf::new(), |mut plain, component| {
         match component {
@@ -195,7 +198,7 @@ mod tests {
         }
     }
 
-    /// A value filled in by the provider `p` of a class with a parameter.
+    /// Resolves `value` with a provider named `p` that has the given class and parameter.
     fn filled(class: &str, (name, set): (&str, &str), value: &str) -> Result<String, String> {
         let parameter = format!("config.providers.p.param.{name}");
         let properties = [
@@ -214,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_fills_in_what_its_pattern_allows() {
+    fn env_var_provider_respects_allowlist_pattern() {
         let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
         let all = ("allowlist.pattern", ".*");
         for (allowed, value, expected) in [
@@ -223,7 +226,7 @@ mod tests {
             (all, "${p:NOPE}/${p:PARTS}", Ok("${p:NOPE}/5")),
             (all, "${p:REF}", Ok("${env:PARTS}")),
             (all, "${unset:PARTS}", Ok("${unset:PARTS}")),
-            (all, "${p:path:PARTS}", Err("have no path")),
+            (all, "${p:path:PARTS}", Err("does not accept a path")),
             (("allowlist.pattern", "PAR"), "${p:PARTS}", Ok("${p:PARTS}")),
             (("allowlist.pattern", "PAR.*"), "${p:PARTS}", Ok("5")),
             (("allowlist.pattern", "("), "${p:PARTS}", Err("allowlist.pattern: ")),
@@ -233,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn files_and_folders_fill_in_what_their_paths_allow() {
+    fn file_and_directory_providers_respect_allowed_paths() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let root = dir.path().to_str().expect("UTF-8");
         std::fs::create_dir(dir.path().join("inner")).expect("created");
@@ -269,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_provider_that_is_not_here_is_missed_only_where_it_is_needed() {
+    fn unsupported_provider_fails_only_when_referenced() {
         let none = ("any", "");
         check(filled("org.example.Vault", none, "plain"), Ok("plain"));
         check(filled("org.example.Vault", none, "${p:key}"), Err("org.example.Vault"));
@@ -279,7 +282,7 @@ mod tests {
         match (found, expected) {
             (Ok(found), Ok(expected)) => assert_eq!(found, expected),
             (Err(found), Err(expected)) => assert!(found.contains(expected), "{found}"),
-            (found, expected) => panic!("{found:?} instead of {expected:?}"),
+            (found, expected) => panic!("expected {expected:?}, got {found:?}"),
         }
     }
 }

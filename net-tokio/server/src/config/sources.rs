@@ -1,7 +1,7 @@
-//! Properties as a user gives them: a file, and settings behind it on the command line.
+//! Collects properties from a properties file and from command-line overrides.
 //!
-//! As in Apache Kafka they are put together first, so that a later one spares an earlier one of its
-//! name any judgement. Then all that is wrong is said at once, each with its place.
+//! As in Kafka, the sources are merged first, so a value that is overridden is never validated. All
+//! errors are then reported together, each with its origin.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use verdict_core::config::{
 use super::providers::Providers;
 use super::{Refusal, Settings};
 
-/// Properties by name, the last of each.
+/// The merged, unvalidated properties. The last value for each name wins.
 #[derive(Clone, Debug, Default)]
 pub struct Given {
     properties: BTreeMap<String, Property>,
@@ -28,7 +28,7 @@ struct Property {
     place: Place,
 }
 
-/// Where a property stands.
+/// The file line or command-line option that set a property.
 #[derive(Clone, Debug)]
 enum Place {
     Line { file: Arc<str>, line: usize },
@@ -44,10 +44,10 @@ impl fmt::Display for Place {
     }
 }
 
-/// What was learned while properties were applied.
+/// The errors and warnings collected while applying properties.
 #[derive(Debug, Default)]
 struct Found {
-    /// With the line in a file, to tell them in its order; those without one come first.
+    /// Each error with its line number, for sorting. Errors without a line come first.
     refused: Vec<(Option<usize>, String)>,
     without_effect: Vec<String>,
     unknown: Vec<String>,
@@ -55,10 +55,10 @@ struct Found {
 }
 
 impl Given {
-    /// Adds those of a file.
+    /// Adds the properties of a file.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the file cannot be read.
     pub fn add_file(&mut self, path: &Path) -> std::io::Result<()> {
         let file: Arc<str> = Arc::from(path.display().to_string());
         for entry in load(&decode(&std::fs::read(path)?)) {
@@ -78,18 +78,18 @@ impl Given {
         Ok(())
     }
 
-    /// Adds one of the command line, `KEY=VALUE`.
+    /// Adds a `KEY=VALUE` override from the command line.
     pub fn add_option(&mut self, setting: &str) {
         let (name, value) = split(setting);
         let place = Place::Option { written: setting.to_owned() };
         self.properties.insert(name.to_owned(), Property { value: value.to_owned(), place });
     }
 
-    /// Sets them all, and decides what follows from them; what deserves a warning. `data_is_named`
-    /// says that another option names the data directory, so that `log.dirs` does not count.
+    /// Applies all properties, validates the result and returns the warnings. `has_data_dir_flag`
+    /// means that a command-line flag selects the data directory, so `log.dirs` is ignored.
     ///
     /// # Errors
-    /// All that is refused, each with its place and key.
+    /// Returns all errors, each with its origin and property name.
     pub fn apply(
         &self,
         settings: &mut Settings,
@@ -129,7 +129,7 @@ impl Given {
         found: &mut Found,
     ) {
         let has_effect = !has_no_effect(name) || is_of_the_server(name);
-        // What is not read needs no secrets.
+        // Do not resolve secrets for a property that is ignored.
         let filled = if has_effect { providers.fill_in(value) } else { Ok(value.to_owned()) };
         let value = match filled {
             Ok(value) => value,
@@ -139,8 +139,10 @@ impl Given {
             }
         };
         if has_effect && value.contains("${") {
-            let warning =
-                format!("{place}{name}: nothing is known to fill in, so {value} is taken as it is");
+            let warning = format!(
+                "{place}{name}: no config provider resolved the reference, so {value} is \
+                     used literally"
+            );
             found.warnings.push(warning);
         }
         match settings.set(name, &value) {
@@ -155,7 +157,7 @@ impl Given {
         }
     }
 
-    /// A refusal with the place of its property, if that was given.
+    /// Formats an error with the origin of its property, if the property was set.
     fn placed(&self, refusal: &Refusal) -> (Option<usize>, String) {
         match self.properties.get(&refusal.name) {
             Some(Property { place, .. }) => (place.line(), format!("{place}{refusal}")),
@@ -173,8 +175,8 @@ impl Place {
     }
 }
 
-/// Whether an unknown name may belong to a plug-in: it is written as one, and nothing that is known
-/// resembles it, so it is no typing error.
+/// Returns whether an unknown property may belong to a plugin: it looks like a property name, and
+/// is not similar enough to a known property to be a typo.
 fn is_of_a_plugin(name: &str) -> bool {
     let is_written_so = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
     name.contains('.')
@@ -194,8 +196,8 @@ impl Found {
         };
         self.without_effect.retain(|name| !has_a_line(name));
         for (what, names) in [
-            ("without effect here", &self.without_effect),
-            ("unknown, and taken for a plug-in's", &self.unknown),
+            ("ignoring properties that have no effect in Verdict", &self.without_effect),
+            ("ignoring unknown properties, assumed to belong to a plugin", &self.unknown),
         ] {
             if !names.is_empty() {
                 self.warnings.push(format!("{what}: {}", names.join(", ")));
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_said_at_once_with_its_place() {
+    fn all_errors_are_reported_together_with_their_origin() {
         let text = "num.partitions=many\nnum.partition=3\nauthorizer.class.name=x.Y\n\
             listeners=SSL://h:1\nlog.dirs=/a,/b\nlog.retention.ms=0\nverdict.durable=yes\n\
             node.id=\\u00\n";
@@ -228,12 +230,12 @@ mod tests {
         let refused = refused.expect_err("refused");
         for expected in [
             "line 1: num.partitions: ",
-            "line 2: no property is called \"num.partition\"; did you mean num.partitions?",
+            "line 2: unknown property \"num.partition\"; did you mean num.partitions?",
             "line 3: authorizer.class.name: ",
-            "ssl.keystore.location: is not set",
+            "ssl.keystore.location: ",
             "line 5: log.dirs: ",
             "line 6: log.retention.ms: ",
-            "line 7: no property is called \"verdict.durable\"",
+            "line 7: unknown property \"verdict.durable\"",
             "line 8: node.id: ",
             "-o max.connections=-5: max.connections: ",
         ] {
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_setting_replaces_is_not_judged() {
+    fn overridden_value_is_not_validated() {
         let text =
             "num.partitions=x\nnum.partitions=2\nauthorizer.class.name=x.Y\nlog.dirs=/a,/b\n";
         let mut settings = Settings::default();
@@ -255,25 +257,29 @@ mod tests {
     }
 
     #[test]
-    fn names_without_effect_are_said_in_one_line() {
+    fn ignored_properties_are_listed_in_one_warning() {
         let text = "num.io.threads=8\nzookeeper.session.timeout.ms=1\nsuper.users=User:a\n\
             confluent.license=x\nlog.message.format.version=2.8\norg.example.plugin=1\nlog.dirs=/a\n";
         let warnings = given(text, &[]).apply(&mut Settings::default(), true).expect("taken");
         assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(
-            warnings[0].starts_with("without effect here: confluent.license, "),
+            warnings[0].starts_with(
+                "ignoring properties that have no effect in Verdict: confluent.license, "
+            ),
             "{warnings:?}"
         );
-        assert!(warnings[0].contains("log.dirs"), "another option goes over it: {warnings:?}");
-        assert!(warnings[1].ends_with("plug-in's: org.example.plugin"), "{warnings:?}");
+        assert!(warnings[0].contains("log.dirs"), "a flag overrides log.dirs: {warnings:?}");
+        assert!(warnings[1].ends_with("plugin: org.example.plugin"), "{warnings:?}");
     }
 
     #[test]
-    fn a_file_that_is_no_settings_file_is_refused() {
+    fn file_in_another_format_is_rejected() {
         for text in ["{\n  \"num.partitions\": 3\n}\n", "Dear reader,\n", "<a>\n"] {
             assert!(given(text, &[]).apply(&mut Settings::default(), false).is_err(), "{text}");
         }
         let unknown = given("", &["no.such.key=1"]).apply(&mut Settings::default(), false);
-        assert!(unknown.expect_err("typed by hand")[0].contains("no.such.key"));
+        assert!(
+            unknown.expect_err("an unknown -o property is rejected")[0].contains("no.such.key")
+        );
     }
 }

@@ -1,26 +1,28 @@
-//! Prometheus' text format.
+//! Writes the Prometheus text exposition format.
 
 use std::fmt::{Display, Write};
 
-/// What it is sent as.
+/// The content type of the format.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// A text that is being written.
+/// A buffer of metrics in the exposition format.
 #[derive(Default)]
 pub(super) struct Exposition(String);
 
 impl Exposition {
-    /// Begins a metric. `kind` is `counter`, `gauge` or `summary`.
+    /// Writes the HELP and TYPE lines of a metric. `kind` is `counter`, `gauge` or `summary`.
     pub(super) fn family(&mut self, name: &str, kind: &str, help: &str) {
-        writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}").unwrap_or(());
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    /// One value of it.
+    /// Writes one sample.
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.0.push_str(name);
         let mut before = '{';
         for (label, text) in labels {
-            write!(self.0, "{before}{label}=\"").unwrap_or(());
+            // Writing to a `String` cannot fail.
+            let _ = write!(self.0, "{before}{label}=\"");
             for character in text.chars() {
                 match character {
                     '\\' => self.0.push_str("\\\\"),
@@ -35,10 +37,10 @@ impl Exposition {
         if !labels.is_empty() {
             self.0.push('}');
         }
-        writeln!(self.0, " {value}").unwrap_or(());
+        let _ = writeln!(self.0, " {value}");
     }
 
-    /// A metric with one value.
+    /// Writes a metric that has a single sample without labels.
     pub(super) fn single(&mut self, name: &str, kind: &str, help: &str, value: impl Display) {
         self.family(name, kind, help);
         self.sample(name, &[], value);
@@ -54,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_hold_any_text() {
+    fn label_values_are_escaped() {
         let mut text = Exposition::default();
         text.family("a_total", "counter", "As.");
         text.sample("a_total", &[("topic", "a\"b\\c\nd"), ("x", "é")], 1.5);

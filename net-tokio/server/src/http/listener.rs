@@ -1,5 +1,5 @@
-//! The connections of the HTTP port: few, short, and on a thread of their own, so that nothing that
-//! comes by it holds up clients.
+//! Accepts HTTP connections. They are limited in number and duration and run on a dedicated thread,
+//! so that they cannot delay Kafka clients.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,19 +12,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// Connections at a time. The next one takes the place of the oldest, so that a few that say nothing
-/// keep nobody from learning that the broker is alive.
+/// The maximum number of concurrent connections. A new connection evicts the oldest, so that idle
+/// connections cannot block health checks.
 const CONNECTIONS_MAX: usize = 64;
-/// How long a client may take for the head of its request.
+/// The timeout for reading the request headers.
 const HEAD_TIME: Duration = Duration::from_secs(5);
-/// And for everything.
+/// The timeout for the whole connection.
 const WHOLE_TIME: Duration = Duration::from_secs(30);
-/// Bytes of a head.
+/// The maximum size of the request headers.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// Rest after a failed accept, which is mostly a lack of file descriptors.
+/// The backoff after a failed `accept`, which usually means that file descriptors are exhausted.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Serves whoever comes, until it is dropped.
+/// Accepts and serves connections until the future is dropped.
 pub(super) async fn serve(listener: TcpListener, routes: Router) {
     let mut open: VecDeque<AbortHandle> = VecDeque::new();
     loop {
@@ -42,7 +42,7 @@ pub(super) async fn serve(listener: TcpListener, routes: Router) {
     }
 }
 
-/// Answers one request.
+/// Serves one request and closes the connection.
 async fn answer(stream: TcpStream, routes: Router) {
     let answered = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -52,7 +52,7 @@ async fn answer(stream: TcpStream, routes: Router) {
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
     match timeout(WHOLE_TIME, answered).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "an HTTP request went wrong"),
-        Err(_) => tracing::debug!("an HTTP client was too slow"),
+        Ok(Err(error)) => tracing::debug!(%error, "HTTP request failed"),
+        Err(_) => tracing::debug!("HTTP connection timed out"),
     }
 }

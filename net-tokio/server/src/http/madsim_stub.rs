@@ -1,4 +1,4 @@
-//! Nobody asks over HTTP in a simulated network.
+//! A stub for `madsim` builds, which have no HTTP endpoint.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use verdict_transport::runtime::Worker;
 use crate::error::ServeError;
 use crate::network::connection::Shared;
 
-/// Where clients reach the broker.
+/// The client connection details that the console shows.
 pub(crate) struct About {
     pub(crate) bootstrap: String,
     pub(crate) is_open: bool,
 }
 
-/// Refuses to listen.
-#[expect(clippy::unused_async, reason = "it is as where there is HTTP")]
+/// Always fails, because HTTP is not supported.
+#[expect(clippy::unused_async, reason = "must match the signature of the real implementation")]
 pub(crate) async fn start(
     address: &str,
     _shared: Arc<Shared>,

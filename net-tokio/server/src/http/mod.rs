@@ -1,9 +1,9 @@
-//! What people and their tools ask a broker over HTTP: pages for a browser, `/metrics` for Prometheus,
-//! `/ready` and `/live` for whoever starts it.
+//! The HTTP endpoint: the web console, `/metrics` for Prometheus, and the `/ready` and `/live`
+//! health checks.
 //!
-//! It must not cost clients anything that anybody asks here, whatever and however often. So it runs on
-//! a thread of its own ([`listener`]), and the node is looked at once a second at most ([`ttl_cache`]), in short
-//! steps. Nothing here changes anything.
+//! HTTP requests must not slow down Kafka clients, regardless of their kind or rate. The endpoint
+//! therefore runs on its own thread ([`listener`]), and scans the node at most once per second
+//! ([`ttl_cache`]), in small steps. All routes are read-only.
 
 mod console;
 mod exposition;
@@ -34,30 +34,30 @@ use self::ttl_cache::Kept;
 use crate::error::ServeError;
 use crate::network::connection::Shared;
 
-/// Where clients reach the broker.
+/// The client connection details that the console shows.
 pub(crate) struct About {
-    /// The address that they are told.
+    /// The advertised bootstrap address.
     pub(crate) bootstrap: String,
-    /// Whether they neither log in nor encrypt there.
+    /// Whether that listener uses neither TLS nor SASL.
     pub(crate) is_open: bool,
 }
 
-/// What the handlers know.
+/// The state shared by the HTTP handlers.
 #[derive(Clone)]
 struct Watched {
     shared: Arc<Shared>,
     seen: Kept<Option<Arc<Seen>>>,
     alive: Kept<bool>,
     minute: Minute,
-    /// Whether clients are served.
+    /// Whether the broker is serving clients.
     ready: watch::Receiver<bool>,
     about: Arc<About>,
 }
 
-/// Listens, and serves until the sender of `ready` is gone.
+/// Binds to `address` and serves HTTP until the sender of `ready` is dropped.
 ///
 /// # Errors
-/// When it cannot listen, or start its thread.
+/// Fails if the address cannot be bound or the thread cannot be started.
 pub(crate) async fn start(
     address: &str,
     shared: Arc<Shared>,
@@ -67,7 +67,7 @@ pub(crate) async fn start(
     let refused = |error| ServeError::Listen { address: address.to_owned(), error };
     let listener = TcpListener::bind(address).await.map_err(refused)?;
     let local = listener.local_addr().map_err(refused)?;
-    // It goes to another runtime.
+    // Convert the socket so that it can move to the HTTP thread's runtime.
     let listener = listener.into_std().map_err(refused)?;
     let network = Handle::current().metrics();
     let mut over = ready.clone();
@@ -77,12 +77,13 @@ pub(crate) async fn start(
         let routes = routes(shared, minute, ready, about);
         tokio::select! {
             () = listener::serve(listener, routes) => {}
-            // An error is the sender's end.
+            // `changed` fails once the sender is dropped.
             () = async { while over.changed().await.is_ok() {} } => {}
         }
     };
     let worker = runtime::serving("http", work).map_err(ServeError::Thread)?;
-    tracing::info!("a page for people, metrics and health are on http://{local}");
+    let url = format!("http://{local}");
+    tracing::info!(%url, "serving the console, metrics and health checks");
     Ok(worker)
 }
 
@@ -115,7 +116,7 @@ async fn is_alive(shared: Arc<Shared>) -> bool {
 }
 
 const SILENT: (StatusCode, &str) =
-    (StatusCode::SERVICE_UNAVAILABLE, "the broker does not answer\n");
+    (StatusCode::SERVICE_UNAVAILABLE, "the broker is not responding\n");
 
 async fn metrics(State(watched): State<Watched>) -> Response {
     match watched.seen.get().await.flatten() {
@@ -131,7 +132,10 @@ async fn is_ready(State(watched): State<Watched>) -> (StatusCode, &'static str) 
     if *watched.ready.borrow() {
         (StatusCode::OK, "ready\n")
     } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "not ready: starting, stopping, or out of its cluster\n")
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "not ready: the broker is starting, shutting down, or not joined to its cluster\n",
+        )
     }
 }
 

@@ -1,4 +1,4 @@
-//! Shares and rates over the last minute, for those who want them ready made.
+//! Computes idle ratios and connection rates over the last minute.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,23 +9,23 @@ use tokio::time::Instant;
 
 use crate::metrics::{DoorMeter, Meters};
 
-/// How often is looked.
+/// The sampling interval.
 const STEP: Duration = Duration::from_secs(5);
-/// Looks that make a minute.
+/// The number of sampling intervals in a minute.
 const STEPS: usize = 12;
 
-/// What the counters said at a time.
+/// The values of the counters at one point in time.
 struct Moment {
     at: Instant,
-    /// How long the node was driven.
+    /// The total time spent running the node.
     node_busy: Duration,
-    /// How long the threads that serve connections were busy, on average.
+    /// The total busy time of the network threads, averaged over the threads.
     network_busy: Duration,
-    /// How many connections came by each listener, and went.
+    /// The number of connections opened and closed on each listener.
     doors: Vec<(u64, u64)>,
 }
 
-/// The last minute.
+/// The counter samples of the last minute.
 #[derive(Clone)]
 pub(super) struct Minute {
     moments: Arc<Mutex<VecDeque<Moment>>>,
@@ -33,19 +33,20 @@ pub(super) struct Minute {
     network: RuntimeMetrics,
 }
 
-/// What happened in it.
+/// The ratios and rates over the last minute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Pace {
-    /// The share of time in which nobody drove the node.
+    /// The fraction of time in which the node was idle.
     pub(super) node_idle: f64,
-    /// The share of time in which the threads that serve connections had nothing to do.
+    /// The fraction of time in which the network threads were idle.
     pub(super) network_idle: f64,
-    /// Connections that came by each listener in a second, and went.
+    /// The connections opened and closed per second on each listener.
     pub(super) doors: Vec<(f64, f64)>,
 }
 
 impl Minute {
-    /// Looks every few seconds from here on. `network` is of the runtime that serves connections.
+    /// Starts a task that samples the counters periodically. `network` has the metrics of the
+    /// runtime that serves client connections.
     pub(super) fn start(meters: Arc<Meters>, network: RuntimeMetrics) -> Self {
         let minute = Self { moments: Arc::default(), meters, network };
         let looking = minute.clone();
@@ -66,7 +67,7 @@ impl Minute {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Moment>> {
-        // Whole moments are put in and taken out.
+        // Samples are pushed and popped whole, so a poisoned lock still holds valid data.
         self.moments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -82,7 +83,7 @@ impl Minute {
         }
     }
 
-    /// What happened since the oldest look.
+    /// Returns the rates since the oldest sample.
     pub(super) fn pace(&self) -> Pace {
         let now = self.moment();
         let moments = self.lock();
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_and_rates_are_of_the_time_that_passed() {
+    fn ratios_and_rates_use_the_elapsed_time() {
         let at = Instant::now();
         let moment = |seconds, busy_ms, doors| Moment {
             at: at + Duration::from_secs(seconds),

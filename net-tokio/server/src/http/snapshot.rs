@@ -1,4 +1,4 @@
-//! What was last seen of the broker: one look, from which every answer is made.
+//! A snapshot of the broker's state, from which the metrics and the console pages are rendered.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -13,15 +13,16 @@ use super::metrics;
 use super::one_minute_rates::Minute;
 use crate::network::connection::Shared;
 
-/// A node that does not answer within this time is not alive.
+/// A node that does not respond within this time is reported as not alive.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// How far a group is behind.
+/// The lag of a consumer group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Behind {
-    /// Records that it has not read.
+    /// The total lag over all partitions, in offsets.
     pub(super) lag: u64,
-    /// Partitions where an open transaction hides the next record from it, if it reads committed ones.
+    /// The number of partitions in which an open transaction blocks the group, if it uses
+    /// `read_committed`.
     pub(super) held: usize,
 }
 
@@ -33,7 +34,7 @@ fn behind(figures: &Figures) -> Vec<Behind> {
             let stable = held.get(&offset.partition);
             offset.lag() > 0 && stable.is_some_and(|stable| offset.offset >= *stable)
         };
-        // Where it reads and has never committed, it may not have got a single record.
+        // An assigned partition without a committed offset may be blocked from its first record.
         let never_committed = || {
             let read = group.members.iter().flat_map(|member| &member.partitions);
             let each = read.flat_map(|(topic, partitions)| {
@@ -56,19 +57,19 @@ fn behind(figures: &Figures) -> Vec<Behind> {
     figures.group_figures.iter().map(of_group).collect()
 }
 
-/// One look at a broker.
+/// The state of the broker at one point in time.
 pub(super) struct Seen {
     pub(super) figures: Figures,
-    /// When it ended, by the wall clock.
+    /// The wall-clock time at which the scan finished.
     pub(super) wall_ms: i64,
-    /// How far each group is behind, in the order of the groups.
+    /// The lag of each group, in the same order as the groups.
     pub(super) behind: Vec<Behind>,
-    /// Its metrics, once somebody wants them.
+    /// The metrics text, rendered on first use.
     metrics: OnceLock<Bytes>,
 }
 
 impl Seen {
-    /// Looks; `None` when the broker does not answer.
+    /// Scans the node. Returns `None` if it does not respond in time.
     pub(super) async fn look(shared: Arc<Shared>) -> Option<Arc<Self>> {
         let (mut figures, wall_ms) = timeout(PATIENCE, shared.figures()).await.ok()??;
         figures.group_figures.sort_by(|one, other| one.group.id.cmp(&other.group.id));
@@ -76,7 +77,7 @@ impl Seen {
         Some(Arc::new(Self { figures, wall_ms, behind, metrics: OnceLock::new() }))
     }
 
-    /// All metrics; written once, however many ask.
+    /// Returns the metrics text. It is rendered at most once per snapshot.
     pub(super) fn metrics(&self, shared: &Shared, minute: &Minute) -> Bytes {
         let text = || metrics::text(self, &shared.meters, &minute.pace()).into();
         self.metrics.get_or_init(text).clone()

@@ -1,5 +1,5 @@
-//! Answers that are shared. Whoever asks gets one that is not older than a second, and the node is
-//! asked once a second at most, however many ask and whether they wait for the answer or not.
+//! A cache for one value with a TTL of one second. The value is loaded at most once per second,
+//! regardless of the number of callers and of whether they wait for the result.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,19 +7,19 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// How long an answer is good.
+/// The time for which a value is valid.
 const KEPT_FOR: Duration = Duration::from_secs(1);
 
-/// The way to an answer.
+/// A handle to a cached value that is loaded on demand.
 #[derive(Clone)]
 pub(super) struct Kept<T> {
     wanted: Arc<Notify>,
-    /// The last answer, and when it came.
+    /// The latest value and the time at which it was loaded.
     known: watch::Receiver<Option<(Instant, T)>>,
 }
 
 impl<T: Clone + Send + Sync + 'static> Kept<T> {
-    /// Gets answers this way, from when one is wanted first.
+    /// Creates a cache that calls `load` on demand.
     pub(super) fn new<A>(mut ask: impl FnMut() -> A + Send + 'static) -> Self
     where
         A: Future<Output = T> + Send + 'static,
@@ -30,7 +30,7 @@ impl<T: Clone + Send + Sync + 'static> Kept<T> {
         tokio::spawn(async move {
             loop {
                 is_wanted.notified().await;
-                // One that panics is not answered; the next who asks tries again.
+                // If the load panics, no value is published and the next `get` tries again.
                 if let Ok(answer) = tokio::spawn(ask()).await
                     && sender.send(Some((Instant::now(), answer))).is_err()
                 {
@@ -42,7 +42,7 @@ impl<T: Clone + Send + Sync + 'static> Kept<T> {
         Self { wanted, known }
     }
 
-    /// An answer, now or when there is one.
+    /// Returns the cached value, or waits for a new one if it has expired.
     pub(super) async fn get(&self) -> Option<T> {
         let mut known = self.known.clone();
         let now = Instant::now();
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_look_that_panics_is_not_the_last() {
+    fn load_is_retried_after_a_panic() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         runtime.expect("a runtime").block_on(async {
             let mut asked = 0;
@@ -73,7 +73,7 @@ mod tests {
                 asked += 1;
                 let number = asked;
                 async move {
-                    assert!(number > 1, "the first goes wrong");
+                    assert!(number > 1, "the first load panics on purpose");
                     number
                 }
             });
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn many_who_ask_cost_one_answer_a_second() {
+    fn concurrent_callers_cause_one_load_per_second() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         runtime.expect("a runtime").block_on(async {
             let asked = Arc::new(AtomicU32::new(0));
@@ -98,14 +98,17 @@ mod tests {
             });
             let began = Instant::now();
             while began.elapsed() < KEPT_FOR * 2 {
-                // Those who do not wait for their answer count as well.
+                // Cancelled calls must not cause additional loads.
                 let impatient = tokio::time::timeout(Duration::from_millis(1), kept.get());
                 impatient.await.unwrap_or_default();
                 let (one, other) = tokio::join!(kept.get(), kept.get());
                 assert!(one.is_some() && other.is_some());
             }
             let (times, most) = (asked.load(Relaxed), began.elapsed().as_secs() + 1);
-            assert!(times >= 2 && u64::from(times) <= most, "{times}, and {most} at most");
+            assert!(
+                times >= 2 && u64::from(times) <= most,
+                "{times} loads, expected at most {most}"
+            );
         });
     }
 }

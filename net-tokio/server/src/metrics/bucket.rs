@@ -1,4 +1,4 @@
-//! What is counted of the operations on a bucket, and of the member that asks for them.
+//! Metrics for bucket operations and cluster membership.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -9,28 +9,28 @@ use verdict_core::cluster::{BucketOutcome, Contact, Lag, NodeId};
 
 use crate::metrics::histogram::Histogram;
 
-/// Operations as [`BucketOp::name`](verdict_core::cluster::BucketOp::name) calls them.
+/// The operation names, as returned by [`BucketOp::name`](verdict_core::cluster::BucketOp::name).
 pub const OPS: [&str; 5] = ["create", "get", "read", "list", "delete"];
-/// How they end. After `silent` nobody knows whether the operation was done.
+/// The values of the `result` label. `silent` means that the outcome is unknown.
 pub(crate) const RESULTS: [&str; 4] = ["done", "exists", "absent", "silent"];
 
-/// Those of one life of a member.
+/// The bucket metrics of a clustered broker.
 #[derive(Default)]
 pub(crate) struct BucketMeter {
-    /// For each kind how long they took, and how many ended in which way.
+    /// For each operation, its latencies and the count of each result.
     ops: [(Histogram, [AtomicU64; RESULTS.len()]); OPS.len()],
-    /// Bytes that were sent in creations, and that reads brought.
+    /// The bytes sent in conditional PUTs.
     pub(crate) sent_bytes: AtomicU64,
     pub(crate) read_bytes: AtomicU64,
     lag: Mutex<Lag>,
-    is_member: AtomicBool,
-    /// How many members there are, and whether this one has the lowest id.
+    joined: AtomicBool,
+    /// The number of brokers in the cluster.
     members: AtomicUsize,
     is_first: AtomicBool,
 }
 
 impl BucketMeter {
-    /// Counts an operation; without an outcome the bucket was silent.
+    /// Records an operation. `outcome` is `None` if the outcome is unknown.
     pub(crate) fn add(&self, op: &str, outcome: Option<&BucketOutcome>, took: Duration) {
         let result = match outcome {
             Some(BucketOutcome::Exists) => 1,
@@ -48,21 +48,22 @@ impl BucketMeter {
         }
     }
 
-    /// For each kind of operation how long they took, and how many ended in which way.
+    /// Returns the name, latencies and result counts of each operation.
     pub(crate) fn ops(&self) -> impl Iterator<Item = (&'static str, &Histogram, [u64; 4])> {
         OPS.into_iter().zip(&self.ops).map(|(name, (times, results))| {
             (name, times, results.each_ref().map(|count| count.load(Relaxed)))
         })
     }
 
-    /// Others know this one as a member, or do not any more; and who is there.
+    /// Records whether this broker has joined the cluster, and the current brokers.
     pub(crate) fn is_member(&self, is_member: bool, members: &[Contact], own: NodeId) {
-        self.is_member.store(is_member, Relaxed);
+        self.joined.store(is_member, Relaxed);
         self.members.store(members.len(), Relaxed);
         self.is_first.store(members.iter().all(|member| member.id >= own), Relaxed);
     }
 
-    /// How many brokers there are, and whether this one is the first. Who is alone is.
+    /// Returns the number of brokers and whether this one has the lowest id. A standalone broker
+    /// returns `(1, true)`.
     pub(crate) fn members(&self) -> (usize, bool) {
         let members = self.members.load(Relaxed);
         (members.max(1), members == 0 || self.is_first.load(Relaxed))
@@ -72,13 +73,13 @@ impl BucketMeter {
         *self.lag.lock().unwrap_or_else(PoisonError::into_inner) = lag;
     }
 
-    /// What waits for the bucket.
+    /// Returns the size and age of the changes that are not yet committed to the bucket.
     pub(crate) fn lag(&self) -> Lag {
         *self.lag.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether it is one.
+    /// Returns whether this broker has joined the cluster.
     pub(crate) fn was_member(&self) -> bool {
-        self.is_member.load(Relaxed)
+        self.joined.load(Relaxed)
     }
 }

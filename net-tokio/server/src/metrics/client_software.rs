@@ -1,23 +1,23 @@
-//! Which software clients say that they are, and how many connections each has.
+//! Counts connections by the client software name and version from ApiVersions requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use verdict_core::wire::ApiVersionsRequest;
 
-/// Names that are told apart; clients may say what they like.
+/// The maximum number of distinct name and version pairs. Clients can send arbitrary values.
 const KINDS_MAX: usize = 64;
-/// Bytes of a name or version.
+/// The maximum length of a name or version, in bytes.
 const TEXT_BYTES_MAX: usize = 64;
 
-/// A name and a version.
+/// A client software name and version.
 type Kind = (String, String);
 
-/// All that are connected.
+/// The number of open connections for each client software.
 #[derive(Default)]
 pub(crate) struct Software(Mutex<BTreeMap<Kind, u64>>);
 
-/// A connection of one of them, for as long as this is kept.
+/// A guard that counts one connection until it is dropped.
 pub(crate) struct Connected<'a> {
     software: &'a Software,
     kind: Kind,
@@ -25,11 +25,11 @@ pub(crate) struct Connected<'a> {
 
 impl Software {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Kind, u64>> {
-        // A number is changed in one go.
+        // Each update changes a single count, so a poisoned lock still holds valid data.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a connection whose client has said what it is.
+    /// Counts a connection under the client software named in its ApiVersions request.
     pub(crate) fn connected(&self, said: &ApiVersionsRequest) -> Connected<'_> {
         let (name, version) = (&said.client_software_name, &said.client_software_version);
         let mut kind = (name.as_str().to_owned(), version.as_str().to_owned());
@@ -42,7 +42,7 @@ impl Software {
         Connected { software: self, kind }
     }
 
-    /// How many connections each has.
+    /// Returns the number of connections for each client software.
     pub(crate) fn counts(&self) -> Vec<(Kind, u64)> {
         self.lock().iter().map(|(kind, count)| (kind.clone(), *count)).collect()
     }
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_make_up_names_are_counted_as_others() {
+    fn excess_or_long_client_names_are_counted_as_other() {
         let software = Software::default();
         let known = software.connected(&saying("java".to_owned()));
         let many: Vec<Connected<'_>> =

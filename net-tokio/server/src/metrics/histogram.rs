@@ -1,31 +1,32 @@
-//! How long things took: counters that everybody adds to without waiting for others.
+//! A lock-free latency histogram.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Buckets for each doubling of the time: a quantile is off by an eighth at most.
+/// The number of buckets per power of two. Quantiles are bucket upper bounds, so they are at most
+/// 25% too high.
 const PARTS: usize = 4;
-/// From a microsecond to more than an hour.
+/// The buckets cover one microsecond to more than an hour.
 const BUCKETS: usize = 32 * PARTS;
 
-/// Those that Apache Kafka's histograms tell, too.
+/// The reported quantiles and their labels. Kafka's histograms report them too.
 pub(crate) const QUANTILES: [(f64, &str); 5] =
     [(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.99, "0.99"), (0.999, "0.999")];
 
-/// Times of one kind.
+/// A histogram of durations.
 pub(crate) struct Histogram {
     total_us: AtomicU64,
-    /// How many took so long.
+    /// The number of samples in each bucket.
     buckets: [AtomicU64; BUCKETS],
 }
 
-/// What is known of them.
+/// The count, sum and quantiles of a histogram.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Summary {
     pub(crate) count: u64,
     pub(crate) total_ms: f64,
-    /// The times in ms that these shares of them took at most: [`QUANTILES`].
+    /// The upper bound of each of the [`QUANTILES`], in ms.
     pub(crate) quantiles_ms: [f64; QUANTILES.len()],
 }
 
@@ -36,14 +37,14 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Counts one that took so long.
+    /// Records a duration.
     pub(crate) fn add(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.total_us.fetch_add(us, Relaxed);
         self.buckets[bucket(us)].fetch_add(1, Relaxed);
     }
 
-    /// What is known of all of them.
+    /// Returns a summary of all samples.
     pub(crate) fn summary(&self) -> Summary {
         let counts: Vec<u64> = self.buckets.iter().map(|count| count.load(Relaxed)).collect();
         let count: u64 = counts.iter().sum();
@@ -62,7 +63,7 @@ impl Histogram {
     }
 }
 
-/// The bucket of a time: by its highest bit, and the two behind that.
+/// Returns the bucket for a duration, from its highest set bit and the next two bits.
 fn bucket(us: u64) -> usize {
     let us = us.max(1);
     let doublings = us.ilog2() as usize;
@@ -71,7 +72,7 @@ fn bucket(us: u64) -> usize {
     (doublings * PARTS + part as usize).min(BUCKETS - 1)
 }
 
-/// Where a bucket ends, in microseconds.
+/// Returns the upper bound of a bucket, in microseconds.
 fn end_us(bucket: usize) -> f64 {
     let (doublings, part) = (bucket / PARTS, bucket % PARTS);
     2_f64.powi(i32::try_from(doublings).unwrap_or(i32::MAX))
@@ -83,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quantile_is_off_by_no_more_than_a_bucket() {
+    fn quantile_error_is_at_most_one_bucket() {
         let times = Histogram::default();
         assert_eq!(times.summary(), Summary { count: 0, total_ms: 0.0, quantiles_ms: [0.0; 5] });
         for us in 1..=10_000 {

@@ -1,4 +1,5 @@
-//! What the server counts of itself while it serves. Nobody waits for anybody here.
+//! The counters and histograms that the server updates while it runs. Those on the request path are
+//! lock-free.
 
 pub mod bucket;
 pub(crate) mod client_software;
@@ -16,23 +17,23 @@ use crate::metrics::client_software::Software;
 use crate::metrics::histogram::Histogram;
 use crate::metrics::requests::RequestTimes;
 
-/// All counters of one life.
+/// All metrics of one run of the server.
 pub(crate) struct Meters {
-    /// How long requests took.
+    /// Request latencies.
     pub(crate) requests: RequestTimes,
-    /// How long syncs of files took.
+    /// File sync latencies.
     pub(crate) syncs: Histogram,
-    /// Operations on the bucket, where there is one.
+    /// Bucket operations of a clustered broker.
     pub(crate) bucket: BucketMeter,
-    /// What clients say that they are.
+    /// Connection counts by client software.
     pub(crate) software: Software,
-    /// How long the node was driven, in ns.
+    /// The total time spent running the node, in ns.
     busy_ns: AtomicU64,
-    /// Those of each listener, in order.
+    /// The connection counters of each listener, in listener order.
     pub(crate) doors: Vec<DoorMeter>,
 }
 
-/// The connections of one listener.
+/// The connection counters of one listener.
 pub(crate) struct DoorMeter {
     pub(crate) name: String,
     opened: AtomicU64,
@@ -40,7 +41,7 @@ pub(crate) struct DoorMeter {
 }
 
 impl Meters {
-    /// Counters at 0, for listeners of these names.
+    /// Creates zeroed metrics for listeners with the given names.
     pub(crate) fn new(doors: impl IntoIterator<Item = String>) -> Self {
         let door = |name| DoorMeter { name, opened: AtomicU64::new(0), closed: AtomicU64::new(0) };
         Self {
@@ -53,24 +54,24 @@ impl Meters {
         }
     }
 
-    /// The node was driven for so long.
+    /// Adds to the time spent running the node.
     pub(crate) fn was_busy(&self, time: Duration) {
         self.busy_ns.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// How long the node was driven so far.
+    /// Returns the total time spent running the node.
     pub(crate) fn busy(&self) -> Duration {
         Duration::from_nanos(self.busy_ns.load(Relaxed))
     }
 
-    /// A connection came by a listener.
+    /// Records a new connection on a listener.
     pub(crate) fn opened(&self, door: usize) {
         if let Some(door) = self.doors.get(door) {
             door.opened.fetch_add(1, Relaxed);
         }
     }
 
-    /// It is gone.
+    /// Records a closed connection on a listener.
     pub(crate) fn closed(&self, door: usize) {
         if let Some(door) = self.doors.get(door) {
             door.closed.fetch_add(1, Relaxed);
@@ -79,9 +80,9 @@ impl Meters {
 }
 
 impl DoorMeter {
-    /// How many connections came so far, and how many went.
+    /// Returns the total numbers of opened and closed connections.
     pub(crate) fn counts(&self) -> (u64, u64) {
-        // In this order: none has gone that had not come.
+        // Read `closed` first, so that the result never has more closed than opened connections.
         let closed = self.closed.load(Relaxed);
         (self.opened.load(Relaxed).max(closed), closed)
     }

@@ -1,32 +1,32 @@
-//! What a process has cost so far and holds, from `/proc`.
+//! Reads the resource usage of a process from `/proc`.
 
 use std::fs;
 use std::time::Duration;
 
-/// Ticks of `/proc/PID/stat` in a second; Linux has had no other value on any common machine.
+/// Clock ticks per second in `/proc/PID/stat`. Linux uses this value on all common architectures.
 const TICKS_PER_SECOND: u64 = 100;
-/// Fields of `stat` between the name and the user time.
+/// The number of fields in `stat` between the command name and `utime`.
 const UTIME_AFTER_NAME: usize = 11;
-/// And between the name and the time of its start.
+/// The number of fields in `stat` between the command name and `starttime`.
 const START_AFTER_NAME: usize = 19;
 
-/// A moment of a process.
+/// The resource usage of a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Processor time, user and system, of all its threads.
+    /// The user and system CPU time of all threads.
     pub cpu: Duration,
     /// Resident memory, in KiB.
     pub resident_kib: u64,
 }
 
-/// Looks at a process; `None` when there is none, or nothing can be seen of it.
+/// Returns the resource usage of a process, or `None` if it does not exist or cannot be inspected.
 pub fn usage(pid: u32) -> Option<Usage> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     Some(Usage { cpu: cpu(&stat)?, resident_kib: resident_kib(&status)? })
 }
 
-/// When this process started, in seconds since the Unix epoch.
+/// Returns the start time of this process, in seconds since the Unix epoch.
 pub(crate) fn own_start_seconds() -> Option<u64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let system = fs::read_to_string("/proc/stat").ok()?;
@@ -34,12 +34,12 @@ pub(crate) fn own_start_seconds() -> Option<u64> {
     Some(booted.parse::<u64>().ok()? + field(&stat, START_AFTER_NAME)? / TICKS_PER_SECOND)
 }
 
-/// How many files this process has open.
+/// Returns the number of open file descriptors of this process.
 pub(crate) fn own_open_files() -> Option<usize> {
     Some(fs::read_dir("/proc/self/fd").ok()?.count())
 }
 
-/// Bytes that this process had the disks read, and write.
+/// Returns the bytes that this process has read from and written to disk.
 pub(crate) fn own_disk_bytes() -> Option<(u64, u64)> {
     disk_bytes(&fs::read_to_string("/proc/self/io").ok()?)
 }
@@ -50,7 +50,7 @@ fn disk_bytes(io: &str) -> Option<(u64, u64)> {
 }
 
 fn field(stat: &str, after_name: usize) -> Option<u64> {
-    // The name stands in parentheses and may hold anything.
+    // The command name is in parentheses and may contain any character.
     let (_, rest) = stat.rsplit_once(") ")?;
     rest.split(' ').nth(after_name)?.parse().ok()
 }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processor_time_is_read_behind_a_name_with_blanks() {
+    fn stat_is_parsed_when_command_name_contains_spaces() {
         let stat = "42 (a (b) c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 7 0 4242 1";
         assert_eq!(cpu(stat), Some(Duration::from_secs(3)));
         assert_eq!(field(stat, START_AFTER_NAME), Some(4242));
@@ -80,10 +80,10 @@ mod tests {
     }
 
     #[test]
-    fn this_very_process_can_be_seen() {
-        let usage = usage(std::process::id()).expect("it lives");
+    fn usage_of_current_process_is_readable() {
+        let usage = usage(std::process::id()).expect("the usage is readable");
         assert!(usage.resident_kib > 0);
-        assert!(own_start_seconds().expect("it was started") > 1_000_000_000);
-        assert!(own_open_files().expect("they can be counted") > 2);
+        assert!(own_start_seconds().expect("the start time is readable") > 1_000_000_000);
+        assert!(own_open_files().expect("the file descriptors can be listed") > 2);
     }
 }

@@ -1,4 +1,4 @@
-//! How long requests take, by API and by what they wait for, as Apache Kafka divides it.
+//! Request latencies by API, split into the same stages as Kafka's `RequestMetrics`.
 
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
@@ -10,44 +10,53 @@ use verdict_core::wire::APIS;
 
 use crate::metrics::histogram::{Histogram, Summary};
 
-/// When the node had a request.
+/// The timestamps of a request inside the node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InNode {
-    /// It began with it.
+    /// When the node started processing the request.
     pub(crate) taken: Instant,
-    /// It had done what it could at once.
+    /// When the node finished its synchronous processing.
     pub(crate) handled: Instant,
-    /// It had the answer.
+    /// When the node produced the response.
     pub(crate) answered: Instant,
 }
 
-/// When a request was where.
+/// The timestamps of a request, from receipt to response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Way {
-    /// Its last byte had arrived, and it was its turn.
+    /// When the request had been read completely and was submitted to the node.
     pub(crate) asked: Instant,
     pub(crate) in_node: InNode,
-    /// Its connection had the answer.
+    /// When the connection received the response from the node.
     pub(crate) seen: Instant,
-    /// The answer was sent.
+    /// When the response had been sent.
     pub(crate) sent: Instant,
 }
 
-/// The parts of the way, by Apache Kafka's names.
+/// The latency stages, with Kafka's metric names and the help text.
 pub(crate) const PARTS: [(&str, &str); 6] = [
-    ("totaltimems", "From a request's last byte to its answer's, in ms."),
-    ("requestqueuetimems", "Until the node began with it, in ms."),
-    ("localtimems", "What the node did for it at once, in ms."),
-    ("remotetimems", "What it waited for then: a sync of the disk, new records, others; in ms."),
-    ("responsequeuetimems", "Until its connection had the answer, in ms."),
-    ("responsesendtimems", "Until the answer was sent, in ms."),
+    ("totaltimems", "Total time from receiving a request to sending its response, in ms."),
+    (
+        "requestqueuetimems",
+        "Time that a request waited before the node started processing it, in ms.",
+    ),
+    ("localtimems", "Time that the node spent processing a request, in ms."),
+    (
+        "remotetimems",
+        "Time that a request waited for a disk sync, new records or other requests, in ms.",
+    ),
+    (
+        "responsequeuetimems",
+        "Time that a response waited before its connection picked it up, in ms.",
+    ),
+    ("responsesendtimems", "Time spent sending a response, in ms."),
 ];
 
 impl Way {
-    /// In the order of [`PARTS`].
+    /// Returns the duration of each stage, in the order of [`PARTS`].
     fn parts(&self) -> [Duration; PARTS.len()] {
         let Self { asked, in_node: InNode { taken, handled, answered }, seen, sent } = *self;
-        // What is answered on the spot waits for nothing.
+        // A request that completes synchronously has no remote time.
         let handled = handled.min(answered);
         [
             sent.duration_since(asked),
@@ -60,14 +69,14 @@ impl Way {
     }
 }
 
-/// What is counted of an API's requests.
+/// The latencies and counts of one API.
 struct Counted {
     parts: [Histogram; PARTS.len()],
-    /// How many came in each version.
+    /// The number of requests for each version.
     versions: Vec<AtomicU64>,
 }
 
-/// The requests of one API; counted from its first one on.
+/// The entry of one API. Its counters are allocated on the first request.
 struct Api {
     key: i16,
     name: &'static str,
@@ -75,16 +84,16 @@ struct Api {
     counted: OnceLock<Box<Counted>>,
 }
 
-/// The requests of all APIs.
+/// The request metrics of all APIs.
 pub(crate) struct RequestTimes(Vec<Api>);
 
-/// What is known of an API's requests.
+/// A summary of the requests of one API.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ApiSummary {
     pub(crate) name: &'static str,
-    /// In the order of [`PARTS`].
+    /// The latency of each stage, in the order of [`PARTS`].
     pub(crate) parts: [Summary; PARTS.len()],
-    /// How many came in which version.
+    /// The number of requests for each version that was used.
     pub(crate) versions: Vec<(usize, u64)>,
 }
 
@@ -99,7 +108,7 @@ impl RequestTimes {
         Self(APIS.iter().map(api).collect())
     }
 
-    /// Counts a request that was answered.
+    /// Records a completed request.
     pub(crate) fn add(&self, api_key: i16, version: i16, way: &Way) {
         let Ok(at) = self.0.binary_search_by_key(&api_key, |api| api.key) else { return };
         let api = &self.0[at];
@@ -116,7 +125,7 @@ impl RequestTimes {
         }
     }
 
-    /// What is known of each API that was asked for.
+    /// Returns a summary for each API that has received a request.
     pub(crate) fn summaries(&self) -> impl Iterator<Item = ApiSummary> {
         self.0.iter().filter_map(|api| {
             let counted = api.counted.get()?;
@@ -146,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_a_way_are_the_whole() {
+    fn stage_times_add_up_to_total_time() {
         let times = RequestTimes::new();
         times.add(0, 9, &way([1, 2, 4, 8, 16]));
         times.add(0, 9, &way([1, 2, 4, 8, 16]));
@@ -158,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn an_api_or_version_that_there_is_not_counts_for_nothing() {
+    fn unknown_api_or_version_is_not_counted() {
         let times = RequestTimes::new();
         times.add(999, 0, &way([0; 5]));
         times.add(3, 99, &way([0; 5]));

@@ -1,5 +1,5 @@
-//! What `verdict serve` does differently for a broker that is one of several over a bucket: it has to be
-//! told which one it is, and its data directory is a cache.
+//! The parts of `verdict serve` that are specific to a clustered broker: it needs an explicit node
+//! id, and its data directory is a cache.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -12,22 +12,24 @@ use verdict_server::config::Settings;
 
 use crate::cli::{EXIT_CONFIG, EXIT_DATA_DIR, Failure};
 
-/// Refuses settings that a member cannot have.
+/// Validates the configuration of a clustered broker.
 pub(super) fn check(settings: &Settings, is_ephemeral: bool) -> Result<(), Failure> {
     if is_ephemeral {
-        let reason = "verdict.bucket: a bucket keeps everything, and --ephemeral nothing";
+        let reason = "verdict.bucket cannot be combined with --ephemeral, because data in a bucket is \
+             persistent";
         return Err(Failure::new(EXIT_CONFIG, reason));
     }
     if !settings.has_node_id() {
-        let reason = "which of the brokers over this bucket is this one? Say --node-id 1, and 2, 3 \
-                      and so on for the others";
+        let reason = "a clustered broker requires a node id: set --node-id or node.id to a number that \
+             is unique within the cluster, such as 1, 2 or 3";
         return Err(Failure::new(EXIT_CONFIG, reason));
     }
-    // Asks nothing of the bucket yet.
+    // This only validates the configuration and sends no request to the bucket.
     Plan::read(settings).map(drop).map_err(|refusal| Failure::new(EXIT_CONFIG, refusal))
 }
 
-/// The cache of a member: what is named, or a folder of its own among the system's temporary files.
+/// Returns the cache directory: `--data`, else the configured data directory, else a directory for
+/// this bucket and node id under the system's temporary directory.
 pub(super) fn cache_dir(
     named: Option<&Path>,
     settings: &Settings,
@@ -42,7 +44,10 @@ pub(super) fn cache_dir(
     }
     let own = std::env::temp_dir().join(format!("verdict-{}", geteuid().as_raw()));
     own_folder(&own).map_err(|error| {
-        let reason = format!("{}: {error}; name another folder by --data", own.display());
+        let reason = format!(
+            "cannot use {} for the cache: {error}; specify another directory with --data",
+            own.display()
+        );
         Failure::new(EXIT_DATA_DIR, reason)
     })?;
     let letter = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
@@ -51,10 +56,12 @@ pub(super) fn cache_dir(
     Ok(own.join(format!("{}-{}", name[end..].trim_matches('-'), settings.broker.node_id)))
 }
 
-/// Letters of a bucket's name that are in that of the cache, from its end: a file's name has 255.
+/// The maximum number of trailing characters of the bucket name to use in the cache directory's
+/// name. File names are limited to 255 bytes.
 const NAME_MAX: usize = 100;
 
-/// Makes a folder that nobody else can write; others may write beside it.
+/// Creates a directory that only this user can write to, or verifies an existing one. Its parent
+/// may be world-writable.
 fn own_folder(path: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -62,7 +69,9 @@ fn own_folder(path: &Path) -> io::Result<()> {
     }
     let found = fs::symlink_metadata(path)?;
     if !found.is_dir() || found.uid() != geteuid().as_raw() || found.mode() & 0o022 != 0 {
-        return Err(io::Error::other("it belongs to somebody else, or others may write to it"));
+        return Err(io::Error::other(
+            "it is not a directory owned by this user, or it is writable by other users",
+        ));
     }
     Ok(())
 }
@@ -81,16 +90,17 @@ mod tests {
     }
 
     #[test]
-    fn a_member_has_to_be_told_which_one_it_is() {
+    fn clustered_broker_requires_a_node_id() {
         assert!(check(&member(Some("1")), false).is_ok());
-        assert!(check(&member(Some("1")), true).is_err(), "nothing and everything");
-        let refused = check(&member(None), false).expect_err("all would be the same one");
+        assert!(check(&member(Some("1")), true).is_err(), "--ephemeral conflicts with a bucket");
+        let refused = check(&member(None), false).expect_err("the node id is required");
         assert!(refused.message.contains("--node-id"), "{}", refused.message);
     }
 
     #[test]
-    fn members_on_one_machine_have_a_cache_each() {
-        let of = |id| cache_dir(None, &member(Some(id)), "s3://orders/a").expect("a folder");
+    fn each_broker_has_its_own_cache_directory() {
+        let of =
+            |id| cache_dir(None, &member(Some(id)), "s3://orders/a").expect("a cache directory");
         assert_ne!(of("1"), of("2"));
         assert!(of("1").ends_with("s3---orders-a-1"), "{:?}", of("1"));
         let named = cache_dir(Some(Path::new("/srv/cache")), &member(Some("1")), "b");
@@ -98,12 +108,15 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_others_can_write_is_no_place_for_a_cache() {
+    fn private_directory_is_reused_and_symlink_is_rejected() {
         let root = tempfile::tempdir().expect("a temporary directory");
         let path = root.path().join("own");
-        assert!(own_folder(&path).is_ok() && own_folder(&path).is_ok(), "made, then found");
-        fs::remove_dir(&path).expect("it is empty");
-        std::os::unix::fs::symlink(root.path(), &path).expect("a link");
-        assert!(own_folder(&path).is_err(), "it leads elsewhere");
+        assert!(
+            own_folder(&path).is_ok() && own_folder(&path).is_ok(),
+            "the directory is created, then reused"
+        );
+        fs::remove_dir(&path).expect("the directory is empty");
+        std::os::unix::fs::symlink(root.path(), &path).expect("the symlink is created");
+        assert!(own_folder(&path).is_err(), "a symlink is rejected");
     }
 }

@@ -1,4 +1,4 @@
-//! `verdict serve --ephemeral --control`: a broker that tests command.
+//! `verdict serve --ephemeral --control`: an in-memory broker that tests control over HTTP.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ pub(super) fn run(
     address: &str,
     until_stdin_closes: bool,
 ) -> Result<(), Failure> {
-    // Nothing waits for a disk here, so an acknowledgement can be one.
+    // Syncs are free in memory, so use fsync durability: acknowledged writes then survive an
+    // injected crash.
     settings
         .set("verdict.durability", "fsync")
         .map_err(|error| Failure::new(EXIT_FAILURE, error))?;
@@ -31,12 +32,14 @@ pub(super) fn run(
     runtime.block_on(serve(settings, address, stdin))
 }
 
-/// Told when nothing more can come by stdin; what comes is nothing to us.
+/// Returns a receiver that completes when stdin is closed. Any input is discarded.
 fn stdin_closed() -> Result<oneshot::Receiver<()>, Failure> {
     let (closed, is_closed) = oneshot::channel();
     let read = move || {
-        std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink()).unwrap_or(0);
-        closed.send(()).unwrap_or(());
+        // A read error counts as the end of the input.
+        let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
+        // The receiver is gone if the broker has already stopped.
+        let _ = closed.send(());
     };
     let reading = std::thread::Builder::new().name("stdin".to_owned()).spawn(read);
     reading.map_err(|error| Failure::new(EXIT_FAILURE, error))?;
@@ -48,7 +51,12 @@ async fn serve(
     address: &str,
     stdin: Option<oneshot::Receiver<()>>,
 ) -> Result<(), Failure> {
-    let refused = |error| Failure::new(EXIT_ADDRESS, format_args!("--control {address}: {error}"));
+    let refused = |error| {
+        Failure::new(
+            EXIT_ADDRESS,
+            format_args!("failed to listen on --control address {address}: {error}"),
+        )
+    };
     let listener = TcpListener::bind(address).await.map_err(refused)?;
     let control = listener.local_addr().map_err(refused)?;
     let (phase, mut phases) = watch::channel(Phase::Run);
@@ -57,23 +65,27 @@ async fn serve(
     let rig = Arc::new(Rig::default());
     let (ready, is_ready) = oneshot::channel();
     let lives = fault_injection::live(settings, Arc::clone(&rig), |broker| {
-        ready.send(broker).unwrap_or(())
+        // The receiver is gone only during shutdown.
+        let _ = ready.send(broker);
     });
     let commands = async {
-        // An error is the end of the broker before it served.
+        // An error means that the broker exited before it became ready.
         let Ok(broker) = is_ready.await else { return Ok(()) };
         let mut stdout = std::io::stdout().lock();
-        writeln!(stdout, "verdict listens on {broker} and stores in memory until it stops")
+        // The broker keeps running if stdout is closed.
+        let _ = writeln!(stdout, "verdict listens on {broker} and stores in memory until it stops")
             .and_then(|()| writeln!(stdout, "control on http://{control}"))
-            .and_then(|()| stdout.flush())
-            .unwrap_or(());
+            .and_then(|()| stdout.flush());
         drop(stdout);
         control::serve(listener, Arc::clone(&rig), broker).await
     };
     let stop = async {
         let closed = async {
             match stdin {
-                Some(stdin) => stdin.await.unwrap_or(()),
+                Some(stdin) => {
+                    // A dropped sender also means that stdin is closed.
+                    let _ = stdin.await;
+                }
                 None => std::future::pending().await,
             }
         };

@@ -1,4 +1,5 @@
-//! `verdict serve`: settings from the command line and a file, the data directory, signals.
+//! The `verdict serve` subcommand: loads the configuration, opens the data directory and handles
+//! signals.
 
 pub(crate) mod clustered;
 pub(crate) mod control;
@@ -21,59 +22,62 @@ use verdict_transport::listeners::{host_and_port, reachable};
 use super::{EXIT_CONFIG, EXIT_DATA_DIR, EXIT_FAILURE, EXIT_SECOND_SIGNAL, Failure, entropy};
 use crate::cli::systemd;
 
-/// The data directory when none is given.
+/// The default data directory.
 const DATA_DIR: &str = "./verdict-data";
 
-/// Open files that connections leave for data, listener, runtime and log; four times what
-/// [`DiskFiles`] keeps open.
+/// The number of file descriptors reserved for data files, listeners, the runtime and logging. This
+/// is four times the number of files that [`DiskFiles`] keeps open.
 const FILES_FOR_DATA: u64 = 256;
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct Options {
-    /// Settings file, as for Kafka's kafka-server-start.sh; the same as --config
+    /// Properties file, as for kafka-server-start.sh. Equivalent to --config
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) flags: Flags,
 }
 
-// What can be said without the verb, too. A doc comment would become the command's help.
+// The flags that are also accepted without a subcommand. This is not a doc comment, because clap
+// would use it as the command's help.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct Flags {
-    /// Address to listen on; port 0 asks for a free one [default: 127.0.0.1:9092]
+    /// Address to listen on. Port 0 selects a free port [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) listen: Option<String>,
-    /// Address that clients are told to connect to [default: where it listens]
+    /// Address to advertise to clients [default: the listen address]
     #[arg(long, value_name = "HOST:PORT", value_parser = reachable)]
     advertise: Option<(String, u16)>,
-    /// Data directory, created when absent [default: log.dirs of the settings, or ./verdict-data]
+    /// Data directory, created if it does not exist [default: log.dirs, or ./verdict-data]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Be one of several brokers that keep everything in this bucket: s3://NAME, gs://NAME, az://NAME
-    /// or a folder. The data directory is a cache then; that of a broker that was alone moves into a
-    /// new bucket first
+    /// Join the cluster that stores its data in this bucket: s3://NAME, gs://NAME, az://NAME or a
+    /// local directory. The data directory becomes a cache. If it contains a standalone broker's
+    /// data, that data is first uploaded to the bucket, which must be unused
     #[arg(long, value_name = "BUCKET", conflicts_with = "ephemeral")]
     bucket: Option<String>,
-    /// Which of them this one is: a number that no other has [default: node.id of the settings]
+    /// Broker id, which must be unique within the cluster [default: the node.id property]
     #[arg(long, value_name = "ID")]
     node_id: Option<u32>,
-    /// Keep nothing: a temporary data directory, removed at the end, which implies --durability os; with
-    /// --control the data are in memory
+    /// Use a temporary data directory that is removed on exit. Implies --durability os. With
+    /// --control, data is kept in memory
     #[arg(long, conflicts_with = "data")]
     pub(super) ephemeral: bool,
-    /// Let tests command the broker over HTTP here: faults, crashes, time; port 0 asks for a free one
+    /// Serve the HTTP control API, with which tests inject faults, crash the broker and advance its
+    /// clock. Port 0 selects a free port
     #[arg(long, value_name = "HOST:PORT", requires = "ephemeral", conflicts_with = "durability")]
     control: Option<String>,
-    /// Stop when stdin is closed: then the broker of a test ends with it, however the test ends
+    /// Stop when stdin is closed, so that the broker exits with the test that started it
     #[arg(long, requires = "control")]
     until_stdin_closes: bool,
-    /// What an acknowledgement means: on disk, or in the system's page cache [default: fsync]
+    /// When to acknowledge writes: after they are synced to disk (fsync), or once they are in the
+    /// page cache (os) [default: fsync]
     #[arg(long, value_name = "MODE", value_parser = ["fsync", "os"])]
     durability: Option<String>,
-    /// Settings file, in the form of Kafka's server.properties
+    /// Properties file in the format of Kafka's server.properties
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// One setting by its Kafka name; repeatable, goes over the settings file
+    /// Set a broker property, overriding the properties file. Can be repeated
     #[arg(short = 'o', long = "override", value_name = "KEY=VALUE")]
     pub(super) set: Vec<String>,
 }
@@ -92,7 +96,7 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), Failure>
     }
     let open = settings.open_to_everybody().map(|places| open_to_everybody(&places));
     keep_files_for_data(&mut settings);
-    // Kept to the end: dropping it removes the directory.
+    // Keep this alive until the end, because dropping it removes the directory.
     let temporary = if args.ephemeral {
         let made = tempfile::Builder::new().prefix("verdict-").tempdir();
         Some(made.map_err(|error| Failure::new(EXIT_DATA_DIR, error))?)
@@ -120,11 +124,11 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), Failure>
         .map_err(|error| Failure::new(EXIT_FAILURE, error))?;
     let (phase, phases) = watch::channel(Phase::Run);
     let stores = match settings.bucket() {
-        Some(bucket) => format!("{bucket} as member {}", settings.broker.node_id),
+        Some(bucket) => format!("{bucket} (broker {})", settings.broker.node_id),
         None => {
-            let kept = if args.ephemeral { "until it stops" } else { "for good" };
+            let kept = if args.ephemeral { "temporary" } else { "persistent" };
             let durability = settings.broker.get("verdict.durability").unwrap_or_default();
-            format!("{} {kept}, durability {durability}", root.display())
+            format!("{} ({kept}, durability {durability})", root.display())
         }
     };
     let env = Env {
@@ -134,8 +138,9 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), Failure>
         on_ready: Box::new(move |address| {
             let mut stdout = std::io::stdout().lock();
             let open = open.map_or(String::new(), |open| format!("; {open}"));
-            let line = format!("verdict listens on {address} and stores in {stores}{open}");
-            writeln!(stdout, "{line}").and_then(|()| stdout.flush()).unwrap_or(());
+            let line = format!("verdict listens on {address} and stores data in {stores}{open}");
+            // The broker keeps running if stdout is closed.
+            let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
             systemd::serving(address);
         }),
     };
@@ -149,7 +154,8 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), Failure>
     Ok(())
 }
 
-/// The first SIGINT or SIGTERM asks for a clean stop, the second ends the process.
+/// Returns a future that handles SIGINT and SIGTERM. The first signal starts a clean shutdown, and
+/// the second exits immediately.
 pub(super) fn obey_signals(
     phase: watch::Sender<Phase>,
 ) -> std::io::Result<impl Future<Output = ()> + Send + 'static> {
@@ -165,33 +171,36 @@ pub(super) fn obey_signals(
             if *phase.borrow() != Phase::Run {
                 std::process::exit(EXIT_SECOND_SIGNAL.into());
             }
-            tracing::info!("stopping; a second signal stops at once");
+            tracing::info!("shutting down; send a second signal to exit immediately");
             systemd::stopping();
             phase.send_replace(Phase::Stop);
         }
     })
 }
 
-/// Raises the limit of open files as far as this process may, and keeps clients from using up
-/// those that the data needs: a log that cannot be opened would be a fault of the broker.
+/// Raises the open file limit to the hard limit and caps the number of connections, so that clients
+/// cannot use up the file descriptors that the logs need.
 fn keep_files_for_data(settings: &mut Settings) {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "failed to raise the open file limit");
     }
     let Some(files) = getrlimit(Resource::Nofile).current else { return };
     let spare = files.saturating_sub(FILES_FOR_DATA);
     settings.connections_max = usize::try_from(spare).unwrap_or(usize::MAX);
     if u64::try_from(settings.broker.max_connections).is_ok_and(|wanted| wanted > spare) {
         tracing::info!(
-            "{spare} clients at a time: this process may have {files} files open, and \
-             {FILES_FOR_DATA} are for its data"
+            max_connections = spare,
+            open_file_limit = files,
+            reserved = FILES_FOR_DATA,
+            "the open file limit caps the number of client connections"
         );
     }
 }
 
-/// Settings file, then `-o`, then the options that have a name of their own.
+/// Builds the configuration from the properties file, `-o` and the dedicated flags, in order of
+/// increasing precedence.
 fn settings(file: Option<&Path>, args: &Flags) -> Result<Settings, Failure> {
     let mut given = Given::default();
     if args.control.is_some() {
@@ -199,7 +208,10 @@ fn settings(file: Option<&Path>, args: &Flags) -> Result<Settings, Failure> {
     }
     if let Some(path) = file {
         given.add_file(path).map_err(|error| {
-            Failure::new(EXIT_CONFIG, format_args!("{}: {error}", path.display()))
+            Failure::new(
+                EXIT_CONFIG,
+                format_args!("failed to read properties file {}: {error}", path.display()),
+            )
         })?;
     }
     args.set.iter().for_each(|setting| given.add_option(setting));
@@ -210,13 +222,13 @@ fn settings(file: Option<&Path>, args: &Flags) -> Result<Settings, Failure> {
         .map_err(|refused| Failure::new(EXIT_CONFIG, refused.join("\n")))?;
     if file.is_some() && args.listen.is_none() && !settings.listeners.are_set() {
         tracing::info!(
-            "no listeners are set, so only this machine is served; Apache Kafka would serve others \
-             too, as listeners=PLAINTEXT://:9092 does"
+            "listeners is not set, so the broker accepts only local connections, unlike \
+                 Apache Kafka; set listeners=PLAINTEXT://:9092 to accept remote connections"
         );
     }
     if let Some(listen) = &args.listen {
         host_and_port(listen).map_err(|error| {
-            Failure::new(EXIT_CONFIG, format_args!("--listen {listen}: {error}"))
+            Failure::new(EXIT_CONFIG, format_args!("invalid --listen address {listen}: {error}"))
         })?;
         settings.listen.clone_from(listen);
         settings.further.clear();
@@ -241,7 +253,7 @@ fn settings(file: Option<&Path>, args: &Flags) -> Result<Settings, Failure> {
     }
     warnings.extend(settings.misleading());
     if let Some(places) = settings.open_to_everybody() {
-        // Before all that may hide it.
+        // Log this first so that other warnings do not hide it.
         warnings.insert(0, open_to_everybody(&places));
     }
     for warning in warnings {
@@ -250,12 +262,15 @@ fn settings(file: Option<&Path>, args: &Flags) -> Result<Settings, Failure> {
     Ok(settings)
 }
 
-/// What nobody should overlook who has not asked clients for a login.
+/// Returns the warning for listeners that give unauthenticated clients full access.
 fn open_to_everybody(places: &str) -> String {
-    format!("OPEN TO EVERYBODY: whoever reaches {places} may read, change and delete all there is")
+    format!(
+        "NO AUTHENTICATION: any client that can reach {places} can read, modify and delete all \
+         data"
+    )
 }
 
-/// `--data`, then what the settings say.
+/// Returns the data directory: `--data`, else the configured one, else the default.
 fn data_dir(args: &Flags, settings: &Settings) -> Result<PathBuf, Failure> {
     if let Some(data) = &args.data {
         return Ok(data.clone());
@@ -268,19 +283,23 @@ fn data_dir(args: &Flags, settings: &Settings) -> Result<PathBuf, Failure> {
     Ok(named)
 }
 
-/// What somebody should know whose settings name a data directory, `usual` being the one without.
+/// Returns the warnings about a configured data directory that may not be the intended one.
 fn about_data(named: &Path, usual: &Path) -> Vec<String> {
     let is_empty = |path: &Path| path.read_dir().map_or(true, |mut names| names.next().is_none());
     let (place, usual_place) = (named.display(), usual.display());
     let mut warnings = Vec::new();
     if is_empty(named) && !is_empty(usual) {
         warnings.push(format!(
-            "{place} is empty, and {usual_place} is not: --data {usual_place} serves what is there"
+            "the configured data directory {place} is empty, but {usual_place} is not; pass \
+                 --data {usual_place} to use the existing data"
         ));
     }
     if named.is_relative() {
         let here = std::env::current_dir().unwrap_or_default();
-        warnings.push(format!("log.dirs names the folder {place} in {}", here.display()));
+        warnings.push(format!(
+            "log.dirs is the relative path {place}, resolved against {}",
+            here.display()
+        ));
     }
     warnings
 }
@@ -290,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_go_where_the_flag_or_else_the_settings_say() {
+    fn data_flag_overrides_log_dirs() {
         let named = Flags { set: vec!["log.dirs=/srv/kafka".to_owned()], ..Flags::default() };
         let flag = Flags {
             data: Some(PathBuf::from("/other")),
@@ -301,26 +320,29 @@ mod tests {
             [(Flags::default(), DATA_DIR), (named, "/srv/kafka"), (flag, "/other")]
         {
             let settings = settings(None, &flags).expect("taken");
-            let found = data_dir(&flags, &settings).expect("one folder");
+            let found = data_dir(&flags, &settings).expect("a single data directory");
             assert_eq!(found, Path::new(expected));
         }
     }
 
     #[test]
-    fn data_that_may_be_missed_are_pointed_out() {
+    fn empty_or_relative_data_dir_produces_a_warning() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (named, usual) = (dir.path().join("named"), dir.path().join("usual"));
         let told = || about_data(&named, &usual).join("\n");
-        assert_eq!(told(), "", "both are new");
+        assert_eq!(told(), "", "both directories are empty");
         std::fs::create_dir_all(usual.join("orders-0")).expect("created");
-        assert!(told().contains("usual serves what is there"));
+        assert!(told().contains("usual to use the existing data"));
         std::fs::create_dir_all(named.join("orders-0")).expect("created");
-        assert_eq!(told(), "", "the settings name data that are there");
-        assert!(about_data(Path::new("logs"), &named)[1].contains("the folder logs in /"));
+        assert_eq!(told(), "", "the configured directory has data");
+        assert!(
+            about_data(Path::new("logs"), &named)[1]
+                .contains("relative path logs, resolved against /")
+        );
     }
 
     #[test]
-    fn several_folders_are_no_matter_when_another_is_named() {
+    fn multiple_log_dirs_are_accepted_when_a_flag_overrides_them() {
         let set = vec!["log.dirs=/a,/b".to_owned()];
         let failure = settings(None, &Flags { set: set.clone(), ..Flags::default() });
         assert_eq!(failure.expect_err("refused").code, EXIT_CONFIG);
@@ -328,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_setting_is_reported_with_file_line_and_key() {
+    fn invalid_property_is_reported_with_file_line_and_name() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("server.properties");
         std::fs::write(&path, "# fine\nmax.connections=5\nmax.connections=none\n").expect("a file");

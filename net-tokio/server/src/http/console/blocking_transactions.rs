@@ -1,5 +1,5 @@
-//! Why read_committed consumers stand still: whose transaction hides records, what happens next, and
-//! what ends it.
+//! Shows the transactions that block `read_committed` consumers: their owner, what will happen to
+//! them, and the command that aborts them.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use super::format::{clock, count, number, shown, span};
 use super::query::about;
 use super::shell_commands::word;
 
-/// Younger transactions are at work, and no reason to worry.
+/// The age from which an open transaction is reported as blocking. Younger ones are normal.
 const YOUNG_MS: i64 = 10_000;
-/// Partitions of one transaction that are named.
+/// The maximum number of partitions listed per transaction.
 const NAMED_MAX: usize = 8;
 
-/// A transaction that hides records.
+/// An open transaction that holds back the last stable offset of at least one partition.
 pub(super) struct Hold<'a> {
-    /// What its coordinator knows of it; nothing when it forgot it.
+    /// The coordinator's state, or `None` if the coordinator does not know the transaction.
     pub(super) transaction: Option<&'a OpenTransaction>,
-    /// Where it does so; at least one, the one with most records first.
+    /// The blocked partitions, in descending order of blocked records. Never empty.
     partitions: Vec<&'a HeldPartition>,
 }
 
-/// All of them, the oldest first; those that nobody will end before all others.
+/// Returns all blocking transactions: hanging ones first, then the others from oldest to newest.
 pub(super) fn holds(figures: &Figures) -> Vec<Hold<'_>> {
     let mut by_producer: BTreeMap<(i64, i32), Vec<&HeldPartition>> = BTreeMap::new();
     for held in &figures.held {
@@ -44,14 +44,15 @@ pub(super) fn holds(figures: &Figures) -> Vec<Hold<'_>> {
     holds
 }
 
-/// Whether records of this epoch are the transaction's. Its decision may raise the epoch by one.
+/// Returns whether records with this producer epoch belong to the transaction. Committing or
+/// aborting may bump the epoch by one.
 fn is_of(open: &OpenTransaction, epoch: i32) -> bool {
     let current = i32::from(open.producer_epoch);
     epoch == current || (open.state != TxnState::Ongoing && epoch + 1 == current)
 }
 
 impl Hold<'_> {
-    /// Whether it is old enough to be looked at.
+    /// Returns whether the transaction is hanging or old enough to be reported.
     pub(super) fn is_notable(&self, now_ms: i64) -> bool {
         self.transaction.is_none_or(|open| now_ms.saturating_sub(open.start_ms) >= YOUNG_MS)
     }
@@ -60,17 +61,17 @@ impl Hold<'_> {
         self.partitions.iter().map(|held| held.hidden).sum()
     }
 
-    /// Everything about it.
+    /// Renders the transaction as a card with a heading.
     pub(super) fn card(&self, view: &View<'_>) -> Markup {
         html! {
-            article.hold {
+            article class="hold" {
                 h3 {
                     @match self.transaction {
-                        Some(open) => { "Transaction of " bdi { (shown(&open.transactional_id)) } }
+                        Some(open) => { "Transaction " bdi { (shown(&open.transactional_id)) } }
                         None if !view.seen.figures.knows_transactions => {
-                            "A transaction whose owner is not known yet"
+                            "Transaction with an unknown owner"
                         }
-                        None => { "A transaction that nobody will end" }
+                        None => { "Hanging transaction" }
                     }
                 }
                 (self.details(view))
@@ -78,24 +79,24 @@ impl Hold<'_> {
         }
     }
 
-    /// Where it hides how much, since when, and what ends it.
+    /// Renders the blocked partitions, the age of the transaction and how to end it.
     pub(super) fn details(&self, view: &View<'_>) -> Markup {
         let now_ms = view.seen.wall_ms;
         let producer = &self.partitions[0].producer;
         html! {
             p {
-                "It hides " strong { (count(self.hidden(), "record", "records")) } " of "
+                "This transaction blocks " strong { (count(self.hidden(), "record", "records")) } " in "
                 (count(self.partitions.len(), "partition", "partitions"))
                 @if let Some(open) = self.transaction {
-                    ", and has been open for "
+                    " and has been open for "
                     strong { (span(now_ms.saturating_sub(open.start_ms))) }
                     ", since " (clock(open.start_ms, now_ms))
                 }
-                ". Its producer has id " (producer.producer_id)
-                " and epoch " (producer.producer_epoch)
-                // The time is that of its records, and records need not have one.
+                ". Producer id " (producer.producer_id)
+                ", epoch " (producer.producer_epoch)
+                // This is a record timestamp, which may be absent.
                 @if producer.last_timestamp_ms > 0 {
-                    ", and wrote last "
+                    ", last write "
                     (span(now_ms.saturating_sub(producer.last_timestamp_ms))) " ago"
                 }
                 "."
@@ -106,7 +107,7 @@ impl Hold<'_> {
                         a href=(about("/topic", held.partition.topic.as_str())) {
                             (held.partition)
                         }
-                        ": nothing from offset " (number(held.last_stable_offset)) " on"
+                        ": blocked from offset " (number(held.last_stable_offset)) " onwards"
                     }
                 }
                 @if self.partitions.len() > NAMED_MAX {
@@ -120,20 +121,22 @@ impl Hold<'_> {
         }
     }
 
-    /// Of a transaction that its coordinator has forgotten, or not read yet.
+    /// Renders the next step for a transaction that its coordinator does not know or has not loaded
+    /// yet.
     fn hanging(&self, view: &View<'_>) -> Markup {
         if !view.seen.figures.knows_transactions {
             return html! {
                 p {
-                    strong { "Next: not known yet. " }
-                    "The broker still reads which transactions are open. Look again in a moment."
+                    strong { "The outcome is not known yet. " }
+                    "The broker is still loading the transaction state. Reload this page in \
+                         a moment."
                 }
             };
         }
         html! {
             p {
-                strong { "Next: nothing. " }
-                "No transactional id has it open any more. It stays until you end it, in each "
+                strong { "This transaction will not end by itself. " }
+                "No transactional id owns it, so it stays open until you abort it in each "
                 "partition:"
             }
             @for held in self.partitions.iter().take(NAMED_MAX) {
@@ -147,15 +150,15 @@ impl Hold<'_> {
     }
 }
 
-/// What becomes of an open transaction, and what ends it before that.
+/// Renders what will happen to an open transaction, and the command that aborts it.
 pub(super) fn next(open: &OpenTransaction, view: &View<'_>) -> Markup {
     let now_ms = view.seen.wall_ms;
     if open.state != TxnState::Ongoing {
         return html! {
             p {
-                strong { "Next: it ends by itself. " }
-                "It is decided (" (open.state.name()) "), and "
-                (count(open.partitions, "partition has", "partitions have")) " yet to hear of it."
+                strong { "No action is needed. " }
+                "The transaction is completing (" (open.state.name()) "), and "
+                (count(open.partitions, "partition is", "partitions are")) " still waiting for the marker."
             }
         };
     }
@@ -166,34 +169,36 @@ pub(super) fn next(open: &OpenTransaction, view: &View<'_>) -> Markup {
                 p {
                     strong {
                         @if end_ms > now_ms {
-                            "Next: the broker aborts it at " (clock(end_ms, now_ms)) ", in "
+                            "The broker will abort it at " (clock(end_ms, now_ms)) ", in "
                             (span(end_ms - now_ms))
                         } @else {
-                            "Next: the broker aborts it any moment"
+                            "The broker is about to abort it"
                         }
                     }
-                    ", if its producer does not end it before. That is its timeout of "
+                    ", unless the producer ends it first. The transaction timeout is "
                     (span(timeout_ms.into())) "."
                 }
                 p { "To abort it now:" }
             }
             None => {
                 p {
-                    strong { "Next: nothing, until its owner decides. " }
-                    "It takes part in a two-phase commit and has no timeout. Start its application: "
-                    "it asks what is open, and commits or aborts as its database says."
+                    strong { "This transaction stays open until its application ends it. " }
+                    "It is part of a two-phase commit and has no timeout. Start the \
+                         application, "
+                    "which will commit or abort it according to the state of its database."
                 }
-                p { "Only if the database has " strong { "not" } " committed, abort it yourself:" }
+                p { "Abort it manually only if the database has " strong { "not" } " committed:" }
             }
         }
-        // With “=” an id may begin with a hyphen.
+        // Use `=` because a transactional id may start with a hyphen.
         (command(view, "forceTerminateTransaction", &[
             ("--transactionalId=", open.transactional_id.to_string()),
         ]))
     }
 }
 
-/// A command of Apache Kafka's tool, to be copied. Names of options are not broken into two lines.
+/// Renders a `kafka-transactions.sh` command for copying. Option names are not wrapped across
+/// lines.
 fn command(view: &View<'_>, verb: &str, options: &[(&str, String)]) -> Markup {
     let about = &view.watched.about;
     html! {
@@ -246,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_its_coordinator_forgot_comes_first_and_is_never_young() {
+    fn hanging_transaction_is_listed_first_and_always_reported() {
         let figures = Figures {
             held: vec![held(0, 7, 4, 1), held(1, 7, 4, 9), held(2, 8, 3, 1), held(3, 9, 3, 1)],
             transactions: vec![
@@ -262,7 +267,7 @@ mod tests {
         assert_eq!(
             names,
             [None, Some("decided"), Some("mine")],
-            "epoch 3 of 8 is not the next one's"
+            "epoch 3 of producer 8 does not belong to its current transaction"
         );
         assert_eq!((holds[2].hidden(), holds[2].partitions[0].hidden), (10, 9));
         assert!(

@@ -1,18 +1,18 @@
-//! Names, numbers and times as people read them.
+//! Formats names, numbers, sizes and times for display.
 
 use std::fmt::Write;
 
-/// Characters of a name that are shown at most.
+/// The maximum number of characters of a name to display.
 const SHOWN_MAX: usize = 160;
 
-/// Whether a character cannot be seen, or changes how others are.
+/// Returns whether a character is invisible or changes how other characters are displayed.
 pub(super) fn is_hidden(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
         || matches!(character, '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// A name that somebody chose, so that all of it can be seen.
+/// Formats a client-chosen name: escapes invisible characters and truncates long names.
 pub(super) fn shown(name: &str) -> String {
     if name.is_empty() {
         return "(empty)".to_owned();
@@ -24,7 +24,8 @@ pub(super) fn shown(name: &str) -> String {
             break;
         }
         if is_hidden(character) {
-            write!(shown, "\\u{{{:x}}}", u32::from(character)).unwrap_or(());
+            // Writing to a `String` cannot fail.
+            let _ = write!(shown, "\\u{{{:x}}}", u32::from(character));
         } else {
             shown.push(character);
         }
@@ -32,7 +33,7 @@ pub(super) fn shown(name: &str) -> String {
     shown
 }
 
-/// A number in groups of three digits.
+/// Formats a number with thousands separators.
 pub(super) fn number(number: impl TryInto<u64>) -> String {
     let digits = number.try_into().unwrap_or(0).to_string();
     let mut grouped = String::new();
@@ -45,18 +46,18 @@ pub(super) fn number(number: impl TryInto<u64>) -> String {
     grouped
 }
 
-/// An offset, as a client may have committed it: any number.
+/// Formats a committed offset, which may be negative.
 pub(super) fn offset(offset: i64) -> String {
     if offset < 0 { offset.to_string() } else { number(offset) }
 }
 
-/// One thing, or several of them.
+/// Formats a count with the singular or plural noun.
 pub(super) fn count(count: impl TryInto<u64>, one: &str, several: &str) -> String {
     let count = count.try_into().unwrap_or(0);
     format!("{} {}", number(count), if count == 1 { one } else { several })
 }
 
-/// Bytes in the unit that fits.
+/// Formats a size with a binary unit.
 pub(super) fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
     if bytes < 1_024 {
@@ -72,7 +73,7 @@ pub(super) fn bytes(bytes: u64) -> String {
     if size < 10.0 { format!("{size:.1} {unit}") } else { format!("{size:.0} {unit}") }
 }
 
-/// A time that passes, by its two largest units.
+/// Formats a duration with its two largest units.
 pub(super) fn span(ms: i64) -> String {
     let seconds = ms.max(0) / 1_000;
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
@@ -86,7 +87,7 @@ pub(super) fn span(ms: i64) -> String {
     format!("{} {}{rest}", large.0, large.1)
 }
 
-/// A point of the wall clock, in UTC; its day when that is not the day of `now`.
+/// Formats a timestamp in UTC. Includes the date if it differs from the date of `now_ms`.
 pub(super) fn clock(ms: i64, now_ms: i64) -> String {
     const DAY_MS: i64 = 86_400_000;
     let seconds = ms.rem_euclid(DAY_MS) / 1_000;
@@ -99,7 +100,8 @@ pub(super) fn clock(ms: i64, now_ms: i64) -> String {
     format!("{year}-{month:02}-{day:02} {time}")
 }
 
-/// The date of a day since the Unix epoch. Years begin in March here, so that the odd day is the last.
+/// Converts days since the Unix epoch to year, month and day. The calculation starts years in
+/// March, so that the leap day comes last.
 fn date(day: i64) -> (i64, i64, i64) {
     const ERA_DAYS: i64 = 146_097;
     let since = day + 719_468;
@@ -117,14 +119,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hidden_characters_are_seen() {
+    fn invisible_characters_are_escaped() {
         assert_eq!(shown("a\u{202e}b\nc"), "a\\u{202e}b\\u{a}c");
         assert_eq!(shown(""), "(empty)");
         assert_eq!(shown(&"é".repeat(1_000)).chars().count(), SHOWN_MAX + 1);
     }
 
     #[test]
-    fn numbers_are_short() {
+    fn numbers_sizes_and_durations_are_formatted() {
         assert_eq!(
             [number(0_u64), number(999_u64), number(1_234_567_u64)],
             ["0", "999", "1,234,567"]
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_is_told_when_it_is_another() {
+    fn timestamp_includes_the_date_unless_it_is_today() {
         let leap_day = 1_709_210_096_000;
         assert_eq!(clock(leap_day, leap_day), "12:34:56 UTC");
         assert_eq!(clock(leap_day, 0), "2024-02-29 12:34:56 UTC");

@@ -1,4 +1,4 @@
-//! One group: who is in it, and where it stands in each partition.
+//! The page of one consumer group: its members, and its offset and lag in each partition.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use super::groups::reason;
 use super::layout::{pages, table};
 use super::query::ROWS;
 
-/// Where a group stands in a partition.
+/// A group's progress in one partition.
 #[derive(Default)]
 struct Place<'a> {
-    /// Nothing, where it has a reader and has never committed.
+    /// The committed offset, or `None` if the partition is assigned but has no committed offset.
     committed: Option<i64>,
     lag: u64,
     end: Option<i64>,
@@ -34,15 +34,16 @@ pub(super) fn page(view: &View<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Group " bdi { (name) } }
         p {
-            strong { (number(behind.lag)) " records not read. " } (reason(group, behind)) ". "
+            strong { "Total lag: " (number(behind.lag)) ". " } (reason(group, behind)) ". "
             "State: " (group.group.state) "."
         }
         @if group.is_cut {
-            p.bad { "There are too many groups, members and offsets to show all of this one's." }
+            p.bad { "This page is incomplete because the broker has too many groups, members and \
+                 offsets to list." }
         }
         h2 { "Partitions" }
         @if places.is_empty() {
-            p { "It reads none, and has not committed any offset." }
+            p { "The group has no assigned partitions and no committed offsets." }
         } @else {
             (pages("/group", &view.asked, places.len(), "partition", "partitions"))
             (place_table(view.asked.rows(&places)))
@@ -52,8 +53,8 @@ pub(super) fn page(view: &View<'_>) -> Option<(String, Markup)> {
     Some((format!("Group {name}"), content))
 }
 
-/// All partitions that it has committed or reads: first where it stands still, then where it is behind
-/// most.
+/// Returns the partitions that are assigned or have a committed offset: blocked ones first, then by
+/// descending lag.
 fn places<'a>(view: &View<'a>, group: &'a GroupFigures) -> Vec<(TopicPartition, Place<'a>)> {
     let mut places: BTreeMap<TopicPartition, Place<'a>> = BTreeMap::new();
     for offset in &group.offsets {
@@ -84,7 +85,7 @@ fn places<'a>(view: &View<'a>, group: &'a GroupFigures) -> Vec<(TopicPartition, 
     places
 }
 
-/// Up to where a partition can be read.
+/// Returns the high watermark of a partition.
 fn end_of(view: &View<'_>, partition: &TopicPartition) -> Option<i64> {
     let topics = &view.seen.figures.topics;
     let at = topics.binary_search_by(|topic| topic.name.cmp(&partition.topic)).ok()?;
@@ -98,9 +99,9 @@ fn place_table(rows: &[(TopicPartition, Place<'_>)]) -> Markup {
         &html! {
             thead { tr {
                 th scope="col" { "Partition" }
-                th.number scope="col" { "Not read" }
-                th.number scope="col" { "Committed" }
-                th.number scope="col" { "End" }
+                th.number scope="col" { "Lag" }
+                th.number scope="col" { "Committed offset" }
+                th.number scope="col" { "End offset" }
             } }
             tbody { @for (partition, place) in rows {
                 tr {
@@ -108,11 +109,11 @@ fn place_table(rows: &[(TopicPartition, Place<'_>)]) -> Markup {
                         (partition)
                         div.why {
                             @match place.reader {
-                                Some(member) => { "read by " bdi { (shown(&member.client_id)) } }
-                                None => { "read by nobody" }
+                                Some(member) => { "assigned to " bdi { (shown(&member.client_id)) } }
+                                None => { "unassigned" }
                             }
                             @if place.is_held {
-                            ", behind " strong { a href="/#held" { "an open transaction" } }
+                            ", blocked by " strong { a href="/#held" { "an open transaction" } }
                         }
                         }
                     }
@@ -121,7 +122,7 @@ fn place_table(rows: &[(TopicPartition, Place<'_>)]) -> Markup {
                         td.number { (offset(committed)) }
                     } @else {
                         td.number { "–" }
-                        td.number { "never" }
+                        td.number { "none" }
                     }
                     td.number { @if let Some(end) = place.end { (number(end)) } @else { "–" } }
                 }
@@ -134,20 +135,20 @@ fn members(group: &GroupFigures) -> Markup {
     html! {
         h2 { "Members" }
         @if group.members.is_empty() {
-            p { "It has none: nobody reads for it." }
+            p { "The group has no active members." }
         } @else {
             (table("Members", &html! {
-                thead { tr { th scope="col" { "Client" } th.number scope="col" { "Partitions" } } }
+                thead { tr { th scope="col" { "Client id" } th.number scope="col" { "Partitions" } } }
                 tbody { @for member in group.members.iter().take(ROWS) {
                     tr {
                         th scope="row" {
                             bdi { (shown(&member.client_id)) }
                             div.why {
-                                "at " (member.client_host.trim_start_matches('/'))
+                                "host " (member.client_host.trim_start_matches('/'))
                                 @if let Some(instance) = &member.instance {
-                                    ", instance " bdi { (shown(instance)) }
+                                    ", instance id " bdi { (shown(instance)) }
                                 }
-                                @if !member.partitions.is_empty() { ", reads " (topics(member)) }
+                                @if !member.partitions.is_empty() { ", topics " (topics(member)) }
                             }
                         }
                         td.number { (member.partitions.iter().map(|(_, at)| at.len()).sum::<usize>()) }
@@ -159,7 +160,7 @@ fn members(group: &GroupFigures) -> Markup {
     }
 }
 
-/// The first few topics by name.
+/// Formats the names of the first few topics assigned to a member.
 fn topics(member: &SeenMember) -> String {
     const NAMED_MAX: usize = 3;
     let topics = member.partitions.iter().map(|(topic, _)| topic.as_str());

@@ -1,4 +1,4 @@
-//! All groups: how far they are behind, and why.
+//! The list of consumer groups, with their lag and its likely cause.
 
 use maud::{Markup, html};
 use verdict_core::node::GroupFigures;
@@ -11,10 +11,10 @@ use crate::http::snapshot::{Behind, Seen};
 
 const PATH: &str = "/groups";
 
-/// A group and how far it is behind.
+/// A group and its lag.
 type Row<'a> = (&'a GroupFigures, Behind);
 
-/// All groups, the one with most to read first.
+/// Returns all groups in descending order of lag.
 pub(super) fn latest(seen: &Seen) -> Vec<Row<'_>> {
     let mut groups: Vec<Row<'_>> =
         seen.figures.group_figures.iter().zip(seen.behind.iter().copied()).collect();
@@ -22,43 +22,43 @@ pub(super) fn latest(seen: &Seen) -> Vec<Row<'_>> {
     groups
 }
 
-/// Says when there may be more groups than are known.
+/// Renders a notice if the groups are still being loaded.
 pub(super) fn unread(seen: &Seen) -> Markup {
     html! {
         @if !seen.figures.knows_groups {
-            p { "The broker still reads which groups there are. Look again in a moment." }
+            p { "The broker is still loading the consumer groups. Reload this page in a moment." }
         }
     }
 }
 
-/// Why a group is behind, as far as that can be seen from here.
+/// Renders the likely cause of a group's lag, as far as the broker can determine it.
 pub(super) fn reason(group: &GroupFigures, behind: Behind) -> Markup {
     let state = group.group.state;
     html! {
         @if group.group.members == 0 {
-            @if behind.lag > 0 { strong { "Nobody reads" } ": it has no members" }
-            @else { "It has no members" }
+            @if behind.lag > 0 { strong { "Not consuming" } ": no active members" }
+            @else { "No active members" }
         } @else if behind.held > 0 {
-            strong { a href="/#held" { "A transaction is open" } } " in "
+            strong { a href="/#held" { "Open transaction" } } " in "
             (count(behind.held, "partition", "partitions"))
-            ": it stands still there if it reads committed records"
+            ": read_committed consumers are blocked there"
         } @else if behind.lag == 0 {
-            "It has read all"
+            "Caught up"
         } @else if state != "Stable" {
-            "Its members share out partitions (" (state) ")"
+            "Rebalancing (" (state) ")"
         } @else {
-            "Its members read"
+            "Consuming"
         }
     }
 }
 
-/// The way to a group's own page.
+/// Renders a link to a group's page.
 pub(super) fn link(group: &GroupFigures) -> Markup {
     let id = &group.group.id;
     html! { a href=(about("/group", id)) { bdi { (shown(id)) } } }
 }
 
-/// Rows of groups, behind heads for their names and for what they have not read.
+/// Renders a table of groups. `headers` has the header cells of the name and lag columns.
 pub(super) fn table(rows: &[Row<'_>], caption: &str, heads: &Markup) -> Markup {
     layout::table(
         caption,
@@ -78,7 +78,7 @@ pub(super) fn table(rows: &[Row<'_>], caption: &str, heads: &Markup) -> Markup {
     )
 }
 
-/// All groups.
+/// Renders the list of all groups.
 pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
     let asked = &view.asked;
     let mut rows = latest(view.seen);
@@ -89,11 +89,11 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Groups" }
         (unread(view.seen))
-        (search(PATH, asked, "Part of a group's id"))
+        (search(PATH, asked, "Filter by group id"))
         (pages(PATH, asked, rows.len(), "group", "groups"))
         (table(asked.rows(&rows), "Groups", &html! {
             (sorting(PATH, asked, "name", false, "Group"))
-            (sorting(PATH, asked, "lag", true, "Not read"))
+            (sorting(PATH, asked, "lag", true, "Lag"))
         }))
     };
     Some(("Groups".to_owned(), content))

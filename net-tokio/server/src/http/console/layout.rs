@@ -1,4 +1,4 @@
-//! What all pages have in common.
+//! The page layout and the components that all pages share.
 
 use axum::http::Uri;
 use maud::{DOCTYPE, Markup, html};
@@ -6,10 +6,14 @@ use maud::{DOCTYPE, Markup, html};
 use super::format::{clock, count};
 use super::query::{Asked, ROWS};
 
-const PLACES: [(&str, &str); 4] =
-    [("/", "Now"), ("/topics", "Topics"), ("/groups", "Groups"), ("/transactions", "Transactions")];
+const PLACES: [(&str, &str); 4] = [
+    ("/", "Overview"),
+    ("/topics", "Topics"),
+    ("/groups", "Groups"),
+    ("/transactions", "Transactions"),
+];
 
-/// A whole page. `wall_ms` is when the broker was looked at.
+/// Renders a complete HTML document. `wall_ms` is the time of the snapshot.
 pub(super) fn whole(
     uri: &Uri,
     title: &str,
@@ -31,7 +35,7 @@ pub(super) fn whole(
                 link rel="stylesheet" href="/style.css";
             }
             body {
-                a.skip href="#content" { "To the content" }
+                a.skip href="#content" { "Skip to content" }
                 header {
                     p.brand { strong { "Verdict" } " " span.broker { (broker) } }
                     nav aria-label="Pages" {
@@ -45,7 +49,7 @@ pub(super) fn whole(
                 main #content { (content) }
                 footer {
                     @if let Some(wall_ms) = wall_ms {
-                        p { "As of " (clock(wall_ms, wall_ms)) ". " a href=(again) { "Look again" } }
+                        p { "As of " (clock(wall_ms, wall_ms)) ". " a href=(again) { "Refresh" } }
                     }
                 }
             }
@@ -53,7 +57,7 @@ pub(super) fn whole(
     }
 }
 
-/// A table that can be moved sideways where it does not fit, also by keyboard.
+/// Renders a table that scrolls horizontally if it is too wide, including by keyboard.
 pub(super) fn table(caption: &str, table: &Markup) -> Markup {
     html! {
         div.table role="region" aria-label=(caption) tabindex="0" {
@@ -62,7 +66,7 @@ pub(super) fn table(caption: &str, table: &Markup) -> Markup {
     }
 }
 
-/// Looks for names on the same page.
+/// Renders a form that filters the current page by name.
 pub(super) fn search(path: &str, asked: &Asked, what: &str) -> Markup {
     html! {
         form.search role="search" action=(path) {
@@ -70,12 +74,13 @@ pub(super) fn search(path: &str, asked: &Asked, what: &str) -> Markup {
             input #search type="search" name="search" value=(asked.search) autocomplete="off"
                 autocapitalize="off" spellcheck="false";
             @if !asked.sort.is_empty() { input type="hidden" name="sort" value=(asked.sort); }
-            button { "Find" }
+            button { "Search" }
         }
     }
 }
 
-/// A column's head that sorts by it; the first one is what it is sorted by when nobody says so.
+/// Renders a column header that links to sorting by that column. `is_default` marks the column used
+/// if the query specifies none.
 pub(super) fn sorting(path: &str, asked: &Asked, by: &str, is_first: bool, head: &str) -> Markup {
     let is_it = asked.sort == by || (is_first && asked.sort.is_empty());
     let asked = Asked { sort: by.to_owned(), page: 0, ..asked.clone() };
@@ -87,12 +92,12 @@ pub(super) fn sorting(path: &str, asked: &Asked, by: &str, is_first: bool, head:
     }
 }
 
-/// How many rows there are, and the way to the others.
+/// Renders the row count and the pagination links.
 pub(super) fn pages(path: &str, asked: &Asked, rows: usize, one: &str, several: &str) -> Markup {
     let last = rows.saturating_sub(1) / ROWS;
     let to = |page: usize| format!("{path}?{}", Asked { page, ..asked.clone() }.query());
     html! {
-        nav.pages aria-label="Pages of the table" {
+        nav.pages aria-label="Pagination" {
             span { (count(rows, one, several)) }
             @if last > 0 {
                 @if asked.page > 0 { a rel="prev" href=(to(asked.page.min(last + 1) - 1)) { "Previous" } }

@@ -1,8 +1,9 @@
-//! Pages for a person with a browser, who is called because consumers stand still.
+//! The web console, for an operator who is investigating stalled consumers.
 //!
-//! First comes what holds them up and how to end it, then what is behind, then everything else. The
-//! pages are made here, need no scripts, and change nothing. Names that clients choose may hold any
-//! text: they are escaped by [`maud`], and made visible by [`format::shown`].
+//! It first shows the blocking transactions and how to end them, then consumer lag, then everything
+//! else. The pages are rendered on the server, use no scripts and are read-only. Names chosen by
+//! clients may contain any text: [`maud`] escapes them, and [`format::shown`] makes invisible
+//! characters visible.
 
 mod blocking_transactions;
 mod format;
@@ -32,13 +33,13 @@ use super::Watched;
 use super::one_minute_rates::Pace;
 use super::snapshot::Seen;
 
-/// Nothing from elsewhere, no scripts, no frames around it.
+/// The Content Security Policy: no external resources, no scripts and no framing.
 const POLICY: &str = "default-src 'none'; style-src 'self'; form-action 'self'; base-uri 'none'; \
                       frame-ancestors 'none'";
 
 const STYLE: &str = include_str!("style.css");
 
-/// What a page is made of.
+/// The inputs for rendering a page.
 struct View<'a> {
     seen: &'a Seen,
     watched: &'a Watched,
@@ -46,7 +47,8 @@ struct View<'a> {
     asked: Asked,
 }
 
-/// A page's title and its content; `None` when there is no such thing.
+/// A function that renders a page's title and content. It returns `None` if the topic or group does
+/// not exist.
 type Page = fn(&View<'_>) -> Option<(String, Markup)>;
 
 const PAGES: [(&str, Page); 6] = [
@@ -75,8 +77,8 @@ async fn answer(watched: &Watched, uri: &Uri, page: Page) -> Response {
     let (status, title, content) = match &seen {
         None => {
             let says =
-                if is_ready { "The broker does not answer" } else { "The broker is starting" };
-            let content = html! { h1 { (says) } p { "Load this page again in a moment." } };
+                if is_ready { "The broker is not responding" } else { "The broker is starting" };
+            let content = html! { h1 { (says) } p { "Reload this page in a moment." } };
             (StatusCode::SERVICE_UNAVAILABLE, says.to_owned(), content)
         }
         Some(seen) => {
@@ -86,10 +88,10 @@ async fn answer(watched: &Watched, uri: &Uri, page: Page) -> Response {
                 Some((title, content)) => (StatusCode::OK, title, content),
                 None => {
                     let content = html! {
-                        h1 { "Not here" }
-                        p { "There is no such thing, or not any more." }
+                        h1 { "Not found" }
+                        p { "The requested topic or group does not exist." }
                     };
-                    (StatusCode::NOT_FOUND, "Not here".to_owned(), content)
+                    (StatusCode::NOT_FOUND, "Not found".to_owned(), content)
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The first page: what is wrong now.
+//! The overview page, which shows current problems and the broker's load.
 
 use maud::{Markup, html};
 use verdict_core::node::PartitionFigures;
@@ -9,25 +9,25 @@ use super::{View, groups};
 use crate::metrics::DoorMeter;
 use crate::metrics::histogram::{QUANTILES, Summary};
 
-/// Transactions that are told of here.
+/// The maximum number of blocking transactions listed.
 const HOLDS_MAX: usize = 10;
-/// Groups that are told of here.
+/// The maximum number of lagging groups listed.
 const GROUPS_MAX: usize = 10;
-/// Partitions that are named here when they are not served.
+/// The maximum number of offline partitions listed.
 const MISSING_MAX: usize = 20;
 
 pub(super) fn page(view: &View<'_>) -> Option<(String, Markup)> {
     let content = html! {
-        h1 { "How the broker is doing" }
+        h1 { "Broker overview" }
         (missing(view))
         (held(view))
         (behind(view))
         (load(view))
     };
-    Some(("Now".to_owned(), content))
+    Some(("Overview".to_owned(), content))
 }
 
-/// Partitions that are not served; nothing when all are.
+/// Renders the offline partitions, if there are any.
 fn missing(view: &View<'_>) -> Markup {
     let partitions = view.seen.figures.topics.iter().flat_map(|topic| {
         let each = topic.partitions.iter().enumerate();
@@ -38,12 +38,13 @@ fn missing(view: &View<'_>) -> Markup {
     let missing: Vec<_> = partitions.collect();
     html! {
         @if !missing.is_empty() && !view.seen.figures.knows_logs {
-            p { "The broker has just started, and opens its logs." }
+            p { "The broker has just started and is loading its logs." }
         } @else if !missing.is_empty() {
             section.bad aria-labelledby="missing" {
-                h2 #missing { (count(missing.len(), "partition is", "partitions are")) " not served" }
+                h2 id="missing" { (count(missing.len(), "partition is", "partitions are")) " offline" }
                 p {
-                    "Their files are damaged or missing. The broker's log says which, from its start on."
+                    "Their files are corrupt or missing. See the broker's log, from startup \
+                         onwards, for details."
                 }
                 ul.places {
                     @for (topic, at) in missing.iter().take(MISSING_MAX) { li { (topic) "-" (at) } }
@@ -56,7 +57,7 @@ fn missing(view: &View<'_>) -> Markup {
     }
 }
 
-/// What holds up consumers that read committed records only.
+/// Renders the transactions that block `read_committed` consumers.
 fn held(view: &View<'_>) -> Markup {
     let now_ms = view.seen.wall_ms;
     let all = holds(&view.seen.figures);
@@ -64,13 +65,14 @@ fn held(view: &View<'_>) -> Markup {
         all.into_iter().partition(|hold| hold.is_notable(now_ms));
     html! {
         section aria-labelledby="held" {
-            h2 #held { "Do read_committed consumers stand still?" }
+            h2 id="held" { "Are read_committed consumers blocked?" }
             @if notable.is_empty() {
-                p.good { strong { "No." } " No transaction hides records for long." }
+                p.good { strong { "No." } " No long-running transaction is blocking records." }
             } @else {
                 p.bad {
-                    strong { "Yes, behind " (count(notable.len(), "transaction", "transactions")) "." }
-                    " In its partitions they get nothing from its first record on, until it ends."
+                    strong { "Yes, by " (count(notable.len(), "transaction", "transactions")) "." }
+                    " Consumers cannot read past the first record of an open transaction \
+                         until it ends."
                 }
                 @for hold in notable.iter().take(HOLDS_MAX) { (hold.card(view)) }
                 @if notable.len() > HOLDS_MAX {
@@ -80,37 +82,37 @@ fn held(view: &View<'_>) -> Markup {
             @if !young.is_empty() {
                 p.quiet {
                     (count(young.len(), "transaction is", "transactions are"))
-                    " at work, as it should be, none for longer than 10 s."
+                    " in progress and less than 10 s old, which is normal."
                 }
             }
         }
     }
 }
 
-/// The groups that have most to read.
+/// Renders the groups with the highest lag.
 fn behind(view: &View<'_>) -> Markup {
     let late: Vec<_> = groups::latest(view.seen);
     let late: Vec<_> =
         late.into_iter().filter(|(_, behind)| behind.lag + behind.held as u64 > 0).collect();
     html! {
         section aria-labelledby="behind" {
-            h2 #behind { "Which groups are behind?" }
+            h2 id="behind" { "Consumer lag" }
             (groups::unread(view.seen))
             @if !late.is_empty() {
                 (groups::table(
                     &late[..late.len().min(GROUPS_MAX)],
-                    "Groups that are behind",
-                    &html! { th scope="col" { "Group" } th.number scope="col" { "Not read" } },
+                    "Groups with lag",
+                    &html! { th scope="col" { "Group" } th.number scope="col" { "Lag" } },
                 ))
                 p { a href="/groups" { "All groups" } }
             } @else if view.seen.figures.knows_groups {
-                p.good { strong { "None." } " Every group has committed all that there is." }
+                p.good { strong { "No lag." } " Every group has committed up to the end of its partitions." }
             }
         }
     }
 }
 
-/// How busy the broker is.
+/// Renders the broker's load.
 fn load(view: &View<'_>) -> Markup {
     let figures = &view.seen.figures;
     let meters = &view.watched.shared.meters;
@@ -123,17 +125,17 @@ fn load(view: &View<'_>) -> Markup {
     let topics = figures.topics.len() as u64;
     html! {
         section aria-labelledby="load" {
-            h2 #load { "Is the broker busy?" }
+            h2 id="load" { "Broker load" }
             dl.facts {
-                (fact("Busy in the last minute", &html! { (format!("{busy:.0} %")) }))
+                (fact("Utilization (last minute)", &html! { (format!("{busy:.0} %")) }))
                 (fact("Connections", &html! { (number(connections)) }))
                 @if let Some(produce) = produce {
-                    (fact("99 % of writes took", &at_most(&produce.parts[0])))
+                    (fact("Produce latency (p99)", &at_most(&produce.parts[0])))
                 }
-                @if syncs.count > 0 { (fact("99 % of disk syncs took", &at_most(&syncs))) }
+                @if syncs.count > 0 { (fact("Fsync latency (p99)", &at_most(&syncs))) }
                 (fact("Topics", &html! { a href="/topics" { (number(topics)) } }))
                 (fact("Partitions", &html! { (number(partitions.count() as u64)) }))
-                (fact("On disk", &html! { a href="/topics?sort=size" { (bytes(size)) } }))
+                (fact("Size on disk", &html! { a href="/topics?sort=size" { (bytes(size)) } }))
             }
         }
     }
@@ -143,7 +145,7 @@ fn fact(name: &str, is: &Markup) -> Markup {
     html! { div { dt { (name) } dd { (is) } } }
 }
 
-/// The time that 99 % of them took at most.
+/// Renders the upper bound of the 99th percentile.
 fn at_most(times: &Summary) -> Markup {
     let at = QUANTILES.iter().position(|(share, _)| *share >= 0.99).unwrap_or(0);
     let ms = times.quantiles_ms[at];

@@ -1,25 +1,25 @@
-//! What a page is asked for: the part of its address behind the question mark.
+//! The query string of a console page.
 
 use form_urlencoded::{Serializer, parse};
 
-/// Rows of a table on one page.
+/// The number of table rows per page.
 pub(super) const ROWS: usize = 50;
 
-/// What is asked for.
+/// The parsed query parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Asked {
-    /// The one thing that the page is about.
+    /// The name of the topic or group to show.
     pub(super) name: String,
-    /// What names have to contain.
+    /// The substring that names must contain.
     pub(super) search: String,
-    /// What comes first.
+    /// The column to sort by.
     pub(super) sort: String,
-    /// Which page of a table, from 0 on.
+    /// The zero-based page number.
     pub(super) page: usize,
 }
 
 impl Asked {
-    /// Reads a query; what it does not know counts for nothing.
+    /// Parses a query string, ignoring unknown parameters.
     pub(super) fn read(query: &str) -> Self {
         let mut asked = Self::default();
         for (key, value) in parse(query.as_bytes()) {
@@ -34,7 +34,7 @@ impl Asked {
         asked
     }
 
-    /// The same as a query.
+    /// Encodes the parameters as a query string.
     pub(super) fn query(&self) -> String {
         let mut query = Serializer::new(String::new());
         for (key, value) in [("name", &self.name), ("search", &self.search), ("sort", &self.sort)] {
@@ -48,21 +48,21 @@ impl Asked {
         query.finish()
     }
 
-    /// Whether a name is looked for; capitals do not matter.
+    /// Returns whether `name` contains the search text, ignoring ASCII case.
     pub(super) fn finds(&self, name: &str) -> bool {
         let (name, search) = (name.as_bytes(), self.search.as_bytes());
         search.is_empty()
             || name.windows(search.len()).any(|part| part.eq_ignore_ascii_case(search))
     }
 
-    /// Those of the rows that are on the page.
+    /// Returns the rows of the current page.
     pub(super) fn rows<'a, T>(&self, rows: &'a [T]) -> &'a [T] {
         let from = self.page.saturating_mul(ROWS).min(rows.len());
         &rows[from..rows.len().min(from + ROWS)]
     }
 }
 
-/// The address of the page about one thing.
+/// Returns the URL of the page for one topic or group.
 pub(super) fn about(path: &str, name: &str) -> String {
     let asked = Asked { name: name.to_owned(), ..Asked::default() };
     format!("{path}?{}", asked.query())
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_asked_comes_back_from_its_own_query() {
+    fn query_string_round_trips() {
         let asked = Asked {
             name: "a&b=c d/é\n\"<".to_owned(),
             search: "100%".to_owned(),
@@ -85,14 +85,14 @@ mod tests {
     }
 
     #[test]
-    fn a_page_beyond_the_last_one_has_no_rows() {
+    fn page_beyond_the_last_has_no_rows() {
         let rows: Vec<usize> = (0..120).collect();
         let page = |page| Asked { page, ..Asked::default() }.rows(&rows).len();
         assert_eq!([page(0), page(2), page(3), page(usize::MAX)], [50, 20, 0, 0]);
     }
 
     #[test]
-    fn names_are_found_by_any_part_of_them() {
+    fn search_matches_any_substring() {
         let finds = |search: &str, name| {
             Asked { search: search.to_owned(), ..Asked::default() }.finds(name)
         };

@@ -1,8 +1,8 @@
-//! Commands that can be copied into a shell, whatever text is in them.
+//! Quotes arbitrary text for shell commands that the operator can copy.
 
 use std::fmt::Write;
 
-/// An argument as bash reads it back.
+/// Quotes `text` as a single bash argument.
 pub(super) fn word(text: &str) -> String {
     let is_plain = |character: char| {
         character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.' | ':' | '/' | ',')
@@ -10,7 +10,7 @@ pub(super) fn word(text: &str) -> String {
     if !text.is_empty() && text.chars().all(is_plain) {
         return text.to_owned();
     }
-    // What cannot be seen must not be copied unseen.
+    // Escape invisible characters, so that the operator sees everything that is copied.
     if text.chars().any(super::format::is_hidden) {
         let mut quoted = "$'".to_owned();
         for character in text.chars() {
@@ -19,8 +19,10 @@ pub(super) fn word(text: &str) -> String {
                 _ if super::format::is_hidden(character) => {
                     let mut bytes = [0; 4];
                     for byte in character.encode_utf8(&mut bytes).bytes() {
-                        // Octal ends after three digits, whatever follows.
-                        write!(quoted, "\\{byte:03o}").unwrap_or(());
+                        // An octal escape ends after three digits, regardless of the next
+                        // character.
+                        // Writing to a `String` cannot fail.
+                        let _ = write!(quoted, "\\{byte:03o}");
                     }
                 }
                 _ => quoted.push(character),
@@ -39,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bash_reads_every_word_back_as_it_was() {
+    fn quoted_argument_round_trips_through_bash() {
         let texts = [
             "plain-1.2_x",
             "",

@@ -1,4 +1,4 @@
-//! Topics: what they hold, and who reads them.
+//! The topic list and the page of one topic.
 
 use maud::{Markup, html};
 use verdict_core::node::{CommittedOffset, TopicFigures};
@@ -11,7 +11,8 @@ use super::query::{ROWS, about};
 
 const PATH: &str = "/topics";
 
-/// Records and bytes of a topic, and how many records are hidden.
+/// Returns a topic's number of records, its size in bytes, and the number of records above the last
+/// stable offset.
 fn sums(topic: &TopicFigures) -> (u64, u64, u64) {
     topic.partitions.iter().fold((0, 0, 0), |(records, bytes, hidden), partition| {
         let there = u64::try_from(partition.high_watermark - partition.log_start).unwrap_or(0);
@@ -20,7 +21,7 @@ fn sums(topic: &TopicFigures) -> (u64, u64, u64) {
     })
 }
 
-/// All topics.
+/// Renders the list of all topics.
 pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
     let asked = &view.asked;
     let topics = view.seen.figures.topics.iter().filter(|topic| asked.finds(topic.name.as_str()));
@@ -32,7 +33,7 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
     }
     let content = html! {
         h1 { "Topics" }
-        (search(PATH, asked, "Part of a name"))
+        (search(PATH, asked, "Filter by topic name"))
         (pages(PATH, asked, rows.len(), "topic", "topics"))
         (table("Topics", &html! {
             thead { tr {
@@ -40,7 +41,7 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
                 th.number.wide scope="col" { "Partitions" }
                 (sorting(PATH, asked, "records", false, "Records"))
                 (sorting(PATH, asked, "size", false, "Size"))
-                th.number scope="col" { "Hidden" }
+                th.number scope="col" { "Blocked" }
             } }
             tbody { @for (topic, (records, size, hidden)) in asked.rows(&rows) {
                 tr {
@@ -53,14 +54,15 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
             } }
         }))
         p.quiet {
-            "Hidden: records of open transactions and behind them, which read_committed consumers do "
-            "not get yet."
+            "Blocked: records at or above the last stable offset, which read_committed \
+                 consumers cannot "
+            "read until an open transaction ends."
         }
     };
     Some(("Topics".to_owned(), content))
 }
 
-/// One topic.
+/// Renders the page of one topic.
 pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
     let figures = &view.seen.figures;
     let name = view.asked.name.as_str();
@@ -72,7 +74,7 @@ pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
         h1 { "Topic " (topic.name) }
         p {
             (number(records)) " records, " (bytes(size)) " on disk. "
-            (number(topic.traffic.messages_in)) " records came since the broker started."
+            (number(topic.traffic.messages_in)) " records produced since the broker started."
         }
         (readers(view, name))
         h2 { "Partitions" }
@@ -80,9 +82,9 @@ pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
         (table("Partitions", &html! {
             thead { tr {
                 th scope="col" { "Partition" }
-                th.number scope="col" { "First offset" }
-                th.number scope="col" { "Committed to" }
-                th.number scope="col" { "End" }
+                th.number scope="col" { "Start offset" }
+                th.number scope="col" { "Last stable offset" }
+                th.number scope="col" { "High watermark" }
                 th.number scope="col" { "Size" }
             } }
             tbody { @for (index, partition) in view.asked.rows(&rows) {
@@ -101,19 +103,20 @@ pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
                         td.number { (number(partition.high_watermark)) }
                         td.number { (bytes(partition.bytes)) }
                     } @else {
-                        td colspan="4" { strong { "Not served" } ": its files are damaged or missing." }
+                        td colspan="4" { strong { "Offline" } ": its files are corrupt or missing." }
                     }
                 }
             } }
         }))
         p.quiet {
-            "read_committed consumers get records up to “committed to”, others up to the end."
+            "read_committed consumers can read up to the last stable offset, and other \
+                 consumers up to the high watermark."
         }
     };
     Some((format!("Topic {name}"), content))
 }
 
-/// The groups that have committed offsets of a topic.
+/// Renders the groups that have committed offsets for a topic.
 fn readers(view: &View<'_>, name: &str) -> Markup {
     let groups = view.seen.figures.group_figures.iter().filter_map(|group| {
         let of_topic = group.offsets.iter().filter(|one| one.partition.topic.as_str() == name);
@@ -123,15 +126,15 @@ fn readers(view: &View<'_>, name: &str) -> Markup {
     let mut readers: Vec<_> = groups.collect();
     readers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
     html! {
-        h2 { "Who reads it" }
+        h2 { "Consumer groups" }
         @if readers.is_empty() {
-            p { "No group has committed an offset here." }
+            p { "No group has committed an offset for this topic." }
         } @else {
             ul.places {
                 @for (group, lag) in readers.iter().take(ROWS) {
                     li {
                         (link(group))
-                        @if *lag > 0 { ": " (number(*lag)) " not read" } @else { ": has read all" }
+                        @if *lag > 0 { ": lag " (number(*lag)) } @else { ": caught up" }
                     }
                 }
                 @if readers.len() > ROWS { li { "and " (readers.len() - ROWS) " more" } }

@@ -1,4 +1,4 @@
-//! All transactions that are open.
+//! The list of open transactions.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::layout::{pages, search};
 
 const PATH: &str = "/transactions";
 
-/// The oldest first, each with what ends it.
+/// Renders the open transactions, oldest first, each with the command that aborts it.
 pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
     let (figures, asked, now_ms) = (&view.seen.figures, &view.asked, view.seen.wall_ms);
     let open = figures.transactions.iter().filter(|open| asked.finds(&open.transactional_id));
@@ -23,10 +23,10 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Open transactions" }
         p {
-            (number(figures.transactional_ids as u64)) " transactional ids are known. The oldest "
-            "transaction comes first. What hides records for long is on " a href="/#held" { "the first page" } "."
+            (number(figures.transactional_ids as u64)) " known transactional ids. Transactions are listed oldest "
+            "first. Long-running transactions that block consumers are shown in " a href="/#held" { "the overview" } "."
         }
-        (search(PATH, asked, "Part of a transactional id"))
+        (search(PATH, asked, "Filter by transactional id"))
         (pages(PATH, asked, rows.len(), "open transaction", "open transactions"))
         @for open in asked.rows(&rows) {
             details.open {
@@ -38,10 +38,10 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
                     Some(hold) => { (hold.details(view)) }
                     None => {
                         p {
-                            "Since " (clock(open.start_ms, now_ms)) ", in "
+                            "Open since " (clock(open.start_ms, now_ms)) " in "
                             (count(open.partitions, "partition", "partitions"))
-                            ". It hides no records. Its producer has id " (open.producer_id)
-                            " and epoch " (open.producer_epoch) "."
+                            ". It blocks no records. Producer id " (open.producer_id)
+                            ", epoch " (open.producer_epoch) "."
                         }
                         (next(open, view))
                     }

@@ -1,4 +1,4 @@
-//! What a member of a cluster says of its bucket. A broker that is alone has none of these.
+//! The bucket metrics of a clustered broker. A standalone broker does not report them.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -6,7 +6,7 @@ use super::requests::summary;
 use crate::http::exposition::Exposition;
 use crate::metrics::bucket::{BucketMeter, RESULTS};
 
-/// US dollars for a million operations of a kind, as S3 Standard lists them.
+/// Returns the S3 Standard list price of one million operations, in US dollars.
 fn price(op: &str) -> f64 {
     match op {
         "create" | "list" => 5.0,
@@ -17,11 +17,12 @@ fn price(op: &str) -> f64 {
 
 pub(super) fn write(out: &mut Exposition, meter: &BucketMeter) {
     let known: Vec<_> = meter.ops().collect();
-    // Nobody becomes a member without any.
+    // Joining a cluster requires bucket operations, so a broker without any is standalone.
     if known.iter().all(|(.., results)| results.iter().all(|count| *count == 0)) {
         return;
     }
-    let help = "Whether this broker is a member: others lead in its place when it is not.";
+    let help = "1 if this broker has joined its cluster. While it is 0, other brokers lead its \
+         partitions.";
     let joined = u8::from(meter.was_member());
     out.single("verdict_cluster_joined", "gauge", help, joined);
     out.single(
@@ -33,26 +34,41 @@ pub(super) fn write(out: &mut Exposition, meter: &BucketMeter) {
     let lag = meter.lag();
     let [sent, read] = [&meter.sent_bytes, &meter.read_bytes].map(|bytes| bytes.load(Relaxed));
     for (name, kind, help, value) in [
-        ("verdict_bucket_lag_bytes", "gauge", "Changes that wait for the bucket.", lag.bytes),
-        ("verdict_bucket_lag_ms", "gauge", "How long the oldest of them has waited.", lag.ms),
-        ("verdict_bucket_tail_bytes", "gauge", "Journal behind the checkpoint.", lag.tail_bytes),
+        (
+            "verdict_bucket_lag_bytes",
+            "gauge",
+            "Size of the changes not yet committed to the bucket.",
+            lag.bytes,
+        ),
+        (
+            "verdict_bucket_lag_ms",
+            "gauge",
+            "Age of the oldest change not yet committed to the bucket, in ms.",
+            lag.ms,
+        ),
+        (
+            "verdict_bucket_tail_bytes",
+            "gauge",
+            "Bytes written to the journal since the last checkpoint began.",
+            lag.tail_bytes,
+        ),
         ("verdict_bucket_sent_bytes_total", "counter", "Bytes sent to the bucket.", sent),
         ("verdict_bucket_read_bytes_total", "counter", "Bytes read from the bucket.", read),
     ] {
         out.single(name, kind, help, value);
     }
     let costs = known.iter().map(|(op, _, results)| price(op) * results.iter().sum::<u64>() as f64);
-    let help = "What the operations cost at the list prices of S3 Standard.";
+    let help = "Estimated cost of the bucket operations at S3 Standard list prices, in US dollars.";
     out.single("verdict_bucket_cost_dollars_total", "counter", help, costs.sum::<f64>() / 1e6);
     let name = "verdict_bucket_operations_total";
-    out.family(name, "counter", "Operations on the bucket by how they ended.");
+    out.family(name, "counter", "Number of bucket operations, by operation and result.");
     for (op, _, results) in &known {
         for (result, count) in RESULTS.iter().zip(results) {
             out.sample(name, &[("operation", op), ("result", result)], count);
         }
     }
     let name = "verdict_bucket_operation_time_ms";
-    out.family(name, "summary", "How long operations on the bucket took, in ms.");
+    out.family(name, "summary", "Latency of bucket operations, in ms.");
     for (op, times, _) in &known {
         summary(out, name, Some(("operation", op)), &times.summary());
     }
@@ -67,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_are_told_by_kind_and_end_and_a_broker_alone_says_nothing() {
+    fn bucket_operations_are_counted_by_result_and_omitted_when_standalone() {
         let text = |meter: &BucketMeter| {
             let mut out = Exposition::default();
             write(&mut out, meter);

@@ -1,5 +1,5 @@
-//! Groups, and what they have not read: the coordinator's own figures, and those that
-//! kafka-exporter asks brokers for.
+//! Consumer group metrics: those of Kafka's group coordinator, and the offset and lag metrics of
+//! kafka-exporter.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,22 +9,22 @@ use verdict_core::node::{CommittedOffset, Figures, GroupFigures};
 use super::EACH_MAX;
 use crate::http::exposition::Exposition;
 
-/// The states of classic groups, as the coordinator counts them.
+/// The classic group states for which Kafka reports a count.
 const STATES: [&str; 5] = ["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty"];
 
 pub(super) fn write(out: &mut Exposition, figures: &Figures) {
     let begins = "kafka_coordinator_group_groupmetadatamanager_numgroups";
-    out.single(begins, "gauge", "Groups.", figures.groups);
+    out.single(begins, "gauge", "Number of groups.", figures.groups);
     for state in STATES {
         let of_state = |group: &&GroupFigures| {
             !group.group.is_consumer && group.group.state.eq_ignore_ascii_case(state)
         };
         let count = figures.group_figures.iter().filter(of_state).count();
         let name = format!("{begins}{}", state.to_ascii_lowercase());
-        out.single(&name, "gauge", "Classic groups in this state.", count);
+        out.single(&name, "gauge", "Number of classic groups in this state.", count);
     }
     let name = "kafka_consumergroup_members";
-    out.family(name, "gauge", "How many members a group has.");
+    out.family(name, "gauge", "Number of members in the group.");
     for group in figures.group_figures.iter().take(EACH_MAX) {
         out.sample(name, &[("consumergroup", &group.group.id)], group.group.members);
     }
@@ -32,12 +32,16 @@ pub(super) fn write(out: &mut Exposition, figures: &Figures) {
     sums(out, figures);
 }
 
-/// An offset's value: its name, what it tells, and where that is.
+/// A metric of a committed offset: its name, help text and accessor.
 type OfOffset = (&'static str, &'static str, fn(&CommittedOffset) -> i64);
 
 const OF_OFFSETS: [OfOffset; 2] = [
-    ("kafka_consumergroup_current_offset", "What a group has committed.", |one| one.offset),
-    ("kafka_consumergroup_lag", "Records that a group has not read.", lag),
+    ("kafka_consumergroup_current_offset", "Committed offset of the group.", |one| one.offset),
+    (
+        "kafka_consumergroup_lag",
+        "Lag of the group: the end offset minus the committed offset.",
+        lag,
+    ),
 ];
 
 fn lag(offset: &CommittedOffset) -> i64 {
@@ -51,7 +55,7 @@ fn offsets(out: &mut Exposition, figures: &Figures) {
         .flat_map(|group| group.offsets.iter().map(move |offset| (&group.group.id, offset)));
     let mut each: Vec<_> = all.collect();
     if each.len() > EACH_MAX {
-        // Who is behind is what people look for.
+        // Keep the offsets with the highest lag.
         each.sort_by_key(|(_, offset)| Reverse(offset.lag()));
         each.truncate(EACH_MAX);
     }
@@ -69,7 +73,7 @@ fn offsets(out: &mut Exposition, figures: &Figures) {
     }
 }
 
-/// The same for whole topics; there are more of these that fit.
+/// Writes the sums per topic. They need fewer series, so the limit covers more groups.
 fn sums(out: &mut Exposition, figures: &Figures) {
     for (name, help, value) in OF_OFFSETS {
         let name = format!("{name}_sum");
@@ -78,7 +82,7 @@ fn sums(out: &mut Exposition, figures: &Figures) {
             let mut topics: BTreeMap<&str, i64> = BTreeMap::new();
             for offset in &group.offsets {
                 let sum = topics.entry(offset.partition.topic.as_str()).or_default();
-                // Clients may commit any number.
+                // Clients can commit any offset, so the sum may overflow.
                 *sum = sum.saturating_add(value(offset));
             }
             topics.into_iter().map(move |(topic, sum)| (&group.group.id, topic, sum))

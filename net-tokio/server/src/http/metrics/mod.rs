@@ -1,6 +1,8 @@
-//! Which figures have which names. Apache Kafka's come as the exporters that most people use write
-//! them, so that dashboards and alerts go on working; where those differ, in each of their ways. What
-//! only Verdict knows is behind `verdict_`.
+//! Renders the Prometheus metrics.
+//!
+//! Kafka's metrics use the names that the common exporters produce, so that existing dashboards and
+//! alerts keep working. Where the exporters disagree, a metric is written under each name. Metrics
+//! specific to Verdict have the prefix `verdict_`.
 
 mod bucket;
 mod cluster;
@@ -17,10 +19,11 @@ use super::one_minute_rates::Pace;
 use super::snapshot::Seen;
 use crate::metrics::Meters;
 
-/// Topics, partitions, groups and committed offsets that are told one by one at most.
+/// The maximum number of topics, partitions, groups or committed offsets that get their own series
+/// in a metric.
 const EACH_MAX: usize = 2_000;
 
-/// All metrics.
+/// Renders all metrics.
 pub(super) fn text(seen: &Seen, meters: &Meters, pace: &Pace) -> String {
     let mut out = Exposition::default();
     topics::write(&mut out, &seen.figures);
@@ -35,7 +38,7 @@ pub(super) fn text(seen: &Seen, meters: &Meters, pace: &Pace) -> String {
     out.into_text()
 }
 
-/// A time that passed; none if the clock was set back.
+/// Converts an elapsed time to seconds. Returns 0 if the clock went backwards.
 fn seconds(ms: i64) -> f64 {
     ms.max(0) as f64 / 1_000.0
 }

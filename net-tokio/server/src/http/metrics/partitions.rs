@@ -1,26 +1,34 @@
-//! The first partitions, one by one.
+//! Per-partition metrics, for up to [`EACH_MAX`] partitions.
 
 use verdict_core::node::{Figures, PartitionFigures};
 
 use super::{EACH_MAX, seconds};
 use crate::http::exposition::Exposition;
 
-/// A gauge of partitions: its name, what it tells, and where that is.
+/// A partition gauge: its name, help text and accessor.
 type Gauge = (&'static str, &'static str, fn(&PartitionFigures) -> u64);
 
 const GAUGES: [Gauge; 10] = [
-    ("kafka_log_log_size", "Bytes of a partition's segments.", |log| log.bytes),
-    ("kafka_log_log_logstartoffset", "Its first offset.", |log| offset(log.log_start)),
-    ("kafka_log_log_logendoffset", "The offset behind its last record.", |log| offset(log.log_end)),
-    ("kafka_topic_partition_oldest_offset", "Its first offset.", |log| offset(log.log_start)),
-    ("kafka_topic_partition_current_offset", "Up to where it can be read.", |log| {
+    ("kafka_log_log_size", "Size of the partition's segments, in bytes.", |log| log.bytes),
+    ("kafka_log_log_logstartoffset", "Log start offset of the partition.", |log| {
+        offset(log.log_start)
+    }),
+    ("kafka_log_log_logendoffset", "Log end offset of the partition.", |log| offset(log.log_end)),
+    ("kafka_topic_partition_oldest_offset", "Log start offset of the partition.", |log| {
+        offset(log.log_start)
+    }),
+    ("kafka_topic_partition_current_offset", "High watermark of the partition.", |log| {
         offset(log.high_watermark)
     }),
     ("kafka_cluster_partition_replicascount", "Always 1.", |_| 1),
     ("kafka_cluster_partition_insyncreplicascount", "Always 1.", |_| 1),
-    ("kafka_cluster_partition_atminisr", "Always 1: one copy is all there can be.", |_| 1),
+    (
+        "kafka_cluster_partition_atminisr",
+        "Always 1, because each partition has one replica.",
+        |_| 1,
+    ),
     ("kafka_cluster_partition_underminisr", "Always 0.", |_| 0),
-    ("verdict_last_stable_offset_lag", "Records that read_committed does not show yet.", |log| {
+    ("verdict_last_stable_offset_lag", "Log end offset minus last stable offset.", |log| {
         offset(log.log_end - log.last_stable_offset)
     }),
 ];
@@ -44,14 +52,18 @@ pub(super) fn write(out: &mut Exposition, figures: &Figures, wall_ms: i64) {
         }
     }
     let name = "verdict_last_stable_offset_held_seconds";
-    out.family(name, "gauge", "Since a transaction that holds it wrote last.");
+    out.family(
+        name,
+        "gauge",
+        "Time since the last write of the transaction that blocks the last stable offset.",
+    );
     for (topic, index, log) in all().filter(|(.., log)| log.held_since_ms >= 0).take(EACH_MAX) {
         let index = index.to_string();
         let labels = [("topic", topic.as_str()), ("partition", index.as_str())];
         out.sample(name, &labels, seconds(wall_ms - log.held_since_ms));
     }
     let name = "kafka_topic_partitions";
-    out.family(name, "gauge", "How many partitions a topic has.");
+    out.family(name, "gauge", "Number of partitions of the topic.");
     for topic in figures.topics.iter().take(EACH_MAX) {
         out.sample(name, &[("topic", topic.name.as_str())], topic.partitions.len());
     }

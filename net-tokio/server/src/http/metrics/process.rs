@@ -1,5 +1,4 @@
-//! What the process costs, by the names that all of Prometheus' clients use; and what Apache Kafka
-//! tells of its disks.
+//! The standard Prometheus process metrics, and Kafka's disk I/O metrics.
 
 use rustix::process::{Resource, getrlimit};
 
@@ -9,23 +8,43 @@ use crate::metrics::process;
 pub(super) fn write(out: &mut Exposition) {
     if let Some(usage) = process::usage(std::process::id()) {
         let (cpu, memory) = (usage.cpu.as_secs_f64(), usage.resident_kib * 1_024);
-        out.single("process_cpu_seconds_total", "counter", "Processor time.", cpu);
-        out.single("process_resident_memory_bytes", "gauge", "Memory in use.", memory);
+        out.single(
+            "process_cpu_seconds_total",
+            "counter",
+            "Total user and system CPU time, in seconds.",
+            cpu,
+        );
+        out.single(
+            "process_resident_memory_bytes",
+            "gauge",
+            "Resident memory size, in bytes.",
+            memory,
+        );
     }
     if let Some(files) = process::own_open_files() {
-        out.single("process_open_fds", "gauge", "Open files and connections.", files);
+        out.single("process_open_fds", "gauge", "Number of open file descriptors.", files);
     }
     if let Some(most) = getrlimit(Resource::Nofile).current {
-        out.single("process_max_fds", "gauge", "How many there may be.", most);
+        out.single("process_max_fds", "gauge", "Maximum number of open file descriptors.", most);
     }
     if let Some(start) = process::own_start_seconds() {
         let name = "process_start_time_seconds";
-        out.single(name, "gauge", "When it started, since the Unix epoch.", start);
+        out.single(
+            name,
+            "gauge",
+            "Start time of the process, in seconds since the Unix epoch.",
+            start,
+        );
     }
     if let Some((read, written)) = process::own_disk_bytes() {
         for (name, bytes) in [("read", read), ("write", written)] {
             let name = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
-            out.single(&name, "gauge", "Bytes between the process and its disks.", bytes);
+            out.single(
+                &name,
+                "gauge",
+                "Bytes that the process has read from or written to disk.",
+                bytes,
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Requests, and how long they took.
+//! Request counts and latencies.
 
 use crate::http::exposition::Exposition;
 use crate::metrics::histogram::{QUANTILES, Summary};
@@ -7,12 +7,12 @@ use crate::metrics::requests::{ApiSummary, PARTS, RequestTimes};
 pub(super) fn write(out: &mut Exposition, times: &RequestTimes) {
     let summaries: Vec<ApiSummary> = times.summaries().collect();
     let name = "kafka_network_requestmetrics_requests_total";
-    out.family(name, "counter", "Requests that were answered.");
+    out.family(name, "counter", "Number of completed requests, by API.");
     for api in &summaries {
         out.sample(name, &[("request", api.name)], api.parts[0].count);
     }
     let name = "kafka_network_requestmetrics_requestspersec";
-    out.family(name, "counter", "The same, by version.");
+    out.family(name, "counter", "Number of completed requests, by API and version.");
     for api in &summaries {
         for (version, count) in &api.versions {
             let version = version.to_string();
@@ -28,7 +28,7 @@ pub(super) fn write(out: &mut Exposition, times: &RequestTimes) {
     }
 }
 
-/// Quantiles, sum and count.
+/// Writes the quantiles, sum and count of a summary.
 pub(super) fn summary(out: &mut Exposition, name: &str, of: Option<(&str, &str)>, known: &Summary) {
     let labels: Vec<(&str, &str)> = of.into_iter().collect();
     for ((_, quantile), ms) in QUANTILES.into_iter().zip(known.quantiles_ms) {

@@ -1,4 +1,4 @@
-//! What the server does between the network and the disk.
+//! Metrics for fsync latency, thread utilization and connections.
 
 use super::requests::summary;
 use crate::http::exposition::Exposition;
@@ -8,10 +8,11 @@ use crate::metrics::Meters;
 pub(super) fn write(out: &mut Exposition, meters: &Meters, pace: &Pace) {
     let syncs = meters.syncs.summary();
     let name = "kafka_log_logflushstats_logflushrateandtimems";
-    out.family(name, "summary", "How long syncs of files took, in ms.");
+    out.family(name, "summary", "Latency of file syncs, in ms.");
     summary(out, name, None, &syncs);
     let name = "verdict_node_busy_seconds_total";
-    let help = "How long requests kept the node busy, which serves one at a time.";
+    let help = "Time spent processing requests. The node is single-threaded, so a rate of 1 means that \
+         it is saturated.";
     out.single(name, "counter", help, meters.busy().as_secs_f64());
     for (name, idle) in [
         ("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", pace.node_idle),
@@ -19,13 +20,13 @@ pub(super) fn write(out: &mut Exposition, meters: &Meters, pace: &Pace) {
         ("kafka_network_socketserver_networkprocessoravgidle_percent", pace.network_idle),
         ("kafka_network_socketserver_networkprocessoravgidlepercent", pace.network_idle),
     ] {
-        out.single(name, "gauge", "The share of the last minute without work.", idle);
+        out.single(name, "gauge", "Fraction of the last minute spent idle, from 0 to 1.", idle);
     }
     connections(out, meters, pace);
     software(out, meters);
 }
 
-/// The exporters differ in these labels, too.
+/// The metric and label names for client software, which differ between exporters.
 const SOFTWARE: [(&str, [&str; 2]); 2] = [
     (
         "kafka_server_socket_server_metrics_connections_software",
@@ -40,28 +41,28 @@ const SOFTWARE: [(&str, [&str; 2]); 2] = [
 fn software(out: &mut Exposition, meters: &Meters) {
     let counts = meters.software.counts();
     for (metric, [name, version]) in SOFTWARE {
-        out.family(metric, "gauge", "Connections by what their clients say that they are.");
+        out.family(metric, "gauge", "Number of connections, by client software name and version.");
         for ((is, of), count) in &counts {
             out.sample(metric, &[(name, is), (version, of)], count);
         }
     }
 }
 
-/// The exporters differ in how they write the name of these.
+/// The prefixes of the connection metrics, which differ between exporters.
 const CONNECTIONS: [&str; 2] =
     ["kafka_server_socket_server_metrics", "kafka_server_socketservermetrics"];
 
 fn connections(out: &mut Exposition, meters: &Meters, pace: &Pace) {
     for begins in CONNECTIONS {
         let name = format!("{begins}_connection_count");
-        out.family(&name, "gauge", "Connections of a listener.");
+        out.family(&name, "gauge", "Number of open connections on the listener.");
         for door in &meters.doors {
             let (opened, closed) = door.counts();
             out.sample(&name, &[("listener", &door.name)], opened - closed);
         }
         for (name, help, is_close) in [
-            ("creation", "Connections that came in a second of the last minute.", false),
-            ("close", "Connections that went in a second of the last minute.", true),
+            ("creation", "Connections opened per second, averaged over the last minute.", false),
+            ("close", "Connections closed per second, averaged over the last minute.", true),
         ] {
             let name = format!("{begins}_connection_{name}_rate");
             out.family(&name, "gauge", help);

@@ -1,24 +1,36 @@
-//! What went into topics and out of them.
+//! Produce and fetch traffic per topic (Kafka's `BrokerTopicMetrics`).
 
 use verdict_core::node::{Figures, TopicFigures};
 
 use super::EACH_MAX;
 use crate::http::exposition::Exposition;
 
-/// A counter: its name, what it counts, and where that is.
+/// A topic counter: its name, help text and accessor.
 type Counter = (&'static str, &'static str, fn(&TopicFigures) -> u64);
 
 const COUNTERS: [Counter; 7] = [
-    ("messagesin", "Records that were written.", |topic| topic.traffic.messages_in),
-    ("bytesin", "Bytes that were written.", |topic| topic.traffic.bytes_in),
-    ("bytesout", "Bytes that were read.", |topic| topic.traffic.bytes_out),
-    ("totalproducerequests", "Partitions asked to be written to.", |topic| topic.traffic.produces),
-    ("failedproducerequests", "Those that were refused.", |topic| topic.traffic.failed_produces),
-    ("totalfetchrequests", "Partitions that were asked for.", |topic| topic.traffic.fetches),
-    ("failedfetchrequests", "Those with an error.", |topic| topic.traffic.failed_fetches),
+    ("messagesin", "Number of records produced.", |topic| topic.traffic.messages_in),
+    ("bytesin", "Number of bytes produced.", |topic| topic.traffic.bytes_in),
+    ("bytesout", "Number of bytes fetched.", |topic| topic.traffic.bytes_out),
+    ("totalproducerequests", "Number of produce requests, counted once per partition.", |topic| {
+        topic.traffic.produces
+    }),
+    (
+        "failedproducerequests",
+        "Number of failed produce requests, counted once per partition.",
+        |topic| topic.traffic.failed_produces,
+    ),
+    ("totalfetchrequests", "Number of fetch requests, counted once per partition.", |topic| {
+        topic.traffic.fetches
+    }),
+    (
+        "failedfetchrequests",
+        "Number of failed fetch requests, counted once per partition.",
+        |topic| topic.traffic.failed_fetches,
+    ),
 ];
 
-/// What the exporters end the names of these counters with.
+/// The suffixes that different exporters append to these counters.
 const ENDINGS: [&str; 2] = ["_total", "persec"];
 
 pub(super) fn write(out: &mut Exposition, figures: &Figures) {
@@ -34,6 +46,6 @@ pub(super) fn write(out: &mut Exposition, figures: &Figures) {
     }
     for kind in ["produce", "fetch"] {
         let name = format!("kafka_server_brokertopicmetrics_{kind}messageconversionspersec");
-        out.single(&name, "counter", "Always 0: records are kept as they come.", 0);
+        out.single(&name, "counter", "Always 0, because record formats are never converted.", 0);
     }
 }

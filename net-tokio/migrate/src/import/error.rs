@@ -82,7 +82,10 @@ pub enum ImportFailure {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// The target is inside a source directory.
-    #[error("{} is inside a source directory, which must not be modified: choose a different target", .0.display())]
+    #[error(
+        "{} is inside a source directory, which must not be modified: choose a different target",
+        .0.display()
+    )]
     Inside(PathBuf),
     /// A source directory is inside the target.
     #[error("{} contains a source directory: the target must be a new or empty directory", .0.display())]

@@ -158,7 +158,8 @@ pub(super) fn next(open: &OpenTransaction, view: &View<'_>) -> Markup {
             p {
                 strong { "No action is needed. " }
                 "The transaction is completing (" (open.state.name()) "), and "
-                (count(open.partitions, "partition is", "partitions are")) " still waiting for the marker."
+                (count(open.partitions, "partition is", "partitions are"))
+                " still waiting for the marker."
             }
         };
     }

@@ -106,7 +106,10 @@ fn behind(view: &View<'_>) -> Markup {
                 ))
                 p { a href="/groups" { "All groups" } }
             } @else if view.seen.figures.knows_groups {
-                p.good { strong { "No lag." } " Every group has committed up to the end of its partitions." }
+                p.good {
+                    strong { "No lag." }
+                    " Every group has committed up to the end of its partitions."
+                }
             }
         }
     }

@@ -23,8 +23,10 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Open transactions" }
         p {
-            (number(figures.transactional_ids as u64)) " known transactional ids. Transactions are listed oldest "
-            "first. Long-running transactions that block consumers are shown in " a href="/#held" { "the overview" } "."
+            (number(figures.transactional_ids as u64)) " known transactional ids. "
+            "Transactions are listed oldest first. "
+            "Long-running transactions that block consumers are shown in "
+            a href="/#held" { "the overview" } "."
         }
         (search(PATH, asked, "Filter by transactional id"))
         (pages(PATH, asked, rows.len(), "open transaction", "open transactions"))

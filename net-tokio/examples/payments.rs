@@ -1,4 +1,4 @@
-//! A payment service with a mistake that is often made, for `verdict rehearse` to find:
+//! A payment service with a common exactly-once bug, for `verdict rehearse` to find:
 //!
 //! ```sh
 //! cargo build --example payments
@@ -6,8 +6,8 @@
 //! PAYMENTS=fixed verdict rehearse --from orders --to receipts -- target/debug/examples/payments
 //! ```
 //!
-//! It places a few orders, writes a receipt for each, and ends. A receipt and the offset of its order
-//! are committed in one transaction.
+//! The service places a few orders, writes a receipt for each, and exits. A receipt and the offset
+//! of its order are committed in one transaction.
 
 use std::time::Duration;
 
@@ -19,20 +19,20 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const ORDERS: i64 = 5;
-/// Customers are waiting.
+/// The commit timeout, which is short because customers are waiting.
 const COMMIT: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn main() -> KafkaResult<()> {
     place_orders()?;
-    // Like any service it is started again when it fails.
+    // Restart after a failure, as a process supervisor would.
     while let Err(error) = charge_all() {
-        eprintln!("payments starts again: {error}");
+        eprintln!("restarting the payment service: {error}");
     }
     Ok(())
 }
 
-#[expect(clippy::disallowed_methods, reason = "whoever starts the program says these")]
+#[expect(clippy::disallowed_methods, reason = "the example is configured by environment variables")]
 fn said(name: &str) -> String {
     std::env::var(name).unwrap_or_default()
 }
@@ -42,7 +42,7 @@ fn client(id: &str) -> ClientConfig {
     config
         .set("bootstrap.servers", said("KAFKA_BOOTSTRAP_SERVERS"))
         .set("client.id", id)
-        // Asks the same broker again when that was away.
+        // Reconnect to the known broker after an outage instead of bootstrapping again.
         .set("metadata.recovery.strategy", "none");
     config
 }
@@ -57,11 +57,11 @@ fn place_orders() -> KafkaResult<()> {
     shop.flush(PATIENCE)
 }
 
-/// Charges the orders that are not charged yet.
+/// Charges all orders that have not been charged yet.
 fn charge_all() -> KafkaResult<()> {
     let orders: BaseConsumer = client("payments")
         .set("group.id", "payments")
-        // Who died holds its partitions for so long.
+        // A crashed member keeps its partitions until this timeout expires.
         .set("session.timeout.ms", "6000")
         .set("isolation.level", "read_committed")
         .set("auto.offset.reset", "earliest")
@@ -74,8 +74,9 @@ fn charge_all() -> KafkaResult<()> {
         let Some(order) = orders.poll(Duration::from_millis(200)) else { continue };
         let order = order?;
         if let Err(error) = charge(&producer, &orders, &order) {
-            // Here is the mistake. A commit without an answer may have happened, and then this charges the
-            // order again. Only the broker knows: to start again is to go on from what is committed.
+            // This is the bug. A commit that timed out may have succeeded, in which case the code
+            // below charges the order a second time. The fix is to restart and resume from the
+            // committed offsets.
             if said("PAYMENTS") == "fixed" {
                 return Err(error);
             }
@@ -87,14 +88,14 @@ fn charge_all() -> KafkaResult<()> {
     Ok(())
 }
 
-/// Fences whoever had this transactional id before.
+/// Creates a producer, which fences any earlier producer with the same transactional id.
 fn new_producer() -> KafkaResult<BaseProducer> {
     let producer: BaseProducer = client("payments").set("transactional.id", "payments").create()?;
     producer.init_transactions(PATIENCE)?;
     Ok(producer)
 }
 
-/// How many orders are.
+/// Returns the number of charged orders, which is the group's committed offset.
 fn charged(orders: &BaseConsumer) -> KafkaResult<i64> {
     let mut partition = TopicPartitionList::new();
     partition.add_partition("orders", 0);
@@ -108,7 +109,7 @@ fn charge(
     orders: &BaseConsumer,
     order: &BorrowedMessage<'_>,
 ) -> KafkaResult<()> {
-    let group = orders.group_metadata().expect("a consumer of a group");
+    let group = orders.group_metadata().expect("the consumer has a group.id");
     let mut next = TopicPartitionList::new();
     next.add_partition_offset("orders", order.partition(), Offset::Offset(order.offset() + 1))?;
     producer.begin_transaction()?;

@@ -1,9 +1,10 @@
-//! Malformed requests of every API over real sockets to a broker process: each is answered or its
-//! connection closed, its resident memory stays flat, and what was acknowledged is still there
-//! after `kill -9`, and so are the coordinators' logs.
+//! Sends malformed requests of every API to a broker process over real sockets. Each request must
+//! get a response or close its connection, resident memory must stay flat, and acknowledged records
+//! and the coordinators' logs must survive `kill -9`.
 //!
-//! 20 requests of each API in CI. `VERDICT_BAD_REQUESTS=10000` sends more of each,
-//! `VERDICT_BAD_SEED` others, `VERDICT_BAD_PROGRAM` names another build of the broker.
+//! CI sends 20 requests per API. `VERDICT_BAD_REQUESTS=10000` raises that number,
+//! `VERDICT_BAD_SEED` selects different requests, and `VERDICT_BAD_PROGRAM` names another broker
+//! binary.
 #![cfg(not(madsim))]
 
 #[path = "../../core/tests/support/mod.rs"]
@@ -29,22 +30,23 @@ use verdict_core::wire::hostile::{Hostile, Known};
 use verdict_core::wire::{APIS, ApiRange, Limits, Request, Response, client, decode_request};
 
 const REQUESTS: u64 = 20;
-/// Threads that send.
+/// The number of sender threads.
 const SENDERS: usize = 4;
-/// The topic of the records that must survive; no request names it.
+/// The topic whose records must survive. No malformed request names it.
 const KEPT: &str = "kept-by-a-name-that-no-request-has";
-/// A good request goes between so many bad ones.
+/// The number of malformed requests per valid request.
 const BAD_PER_GOOD: u64 = 50;
-/// How long an answer is waited for. What takes longer waits for other members, or for records.
+/// The response timeout for a malformed request. Slower requests are waiting for group members or
+/// records.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// How long a good request may take on a busy machine.
+/// The response timeout for a valid request, which allows for a busy machine.
 const GOOD_PATIENCE: Duration = Duration::from_secs(30);
-/// What the same requests once more may add to the resident memory, in KiB.
+/// The allowed growth of resident memory when the same requests are sent again, in KiB.
 const GROWTH_KIB: u64 = 32 << 10;
-/// What 500 connections that claim much and send little may take, in KiB.
+/// The memory allowed for 500 connections that announce large frames but send few bytes, in KiB.
 const CLAIMS_KIB: u64 = 64 << 10;
 
-#[expect(clippy::disallowed_methods, reason = "how much a test does is no setting of the broker")]
+#[expect(clippy::disallowed_methods, reason = "the variables configure the test, not the broker")]
 fn from_environment(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
@@ -53,21 +55,21 @@ fn number(name: &str, default: u64) -> u64 {
     from_environment(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
-/// A broker process; killed when dropped.
+/// A broker process, which is killed on drop.
 struct Broker {
     process: Child,
     address: String,
 }
 
 impl Broker {
-    /// What it complains of goes to the file `errors` beside its data.
+    /// Starts a broker whose stderr goes to the file `errors` next to its data directory.
     fn start(folder: &Path) -> Self {
         let errors = OpenOptions::new().create(true).append(true).open(folder.join("errors"));
         let program = from_environment("VERDICT_BAD_PROGRAM");
         let program = program.unwrap_or_else(|| env!("CARGO_BIN_EXE_verdict").to_owned());
         let mut process = Command::new(program)
             .args(["serve", "--log", "error", "--listen", "127.0.0.1:0", "--durability", "os"])
-            // The good records are of 1970.
+            // Disable retention, because the valid records have timestamps in 1970.
             .args(["-o", "log.retention.ms=-1"])
             .arg("--data")
             .arg(folder.join("data"))
@@ -120,7 +122,7 @@ fn ask(stream: &mut TcpStream, version: i16, request: &Request) -> Response {
     client::decode_response(request.api_key() as i16, version, answer).expect("readable").1
 }
 
-/// Someone who behaves.
+/// A well-behaved producer whose records must survive.
 struct Witness {
     stream: TcpStream,
     writer: Writer,
@@ -194,12 +196,13 @@ fn prepare(broker: &Broker) -> (Known, Witness) {
     (known, Witness { stream, writer: Writer { producer_id, producer_epoch, base_sequence: 0 } })
 }
 
-#[expect(clippy::disallowed_methods, reason = "a client in another process has no timers of ours")]
+#[expect(clippy::disallowed_methods, reason = "the broker runs in another process, in real time")]
 fn wait_a_little() {
     std::thread::sleep(Duration::from_millis(20));
 }
 
-/// Waits until every group and transactional id is loaded, and looks at what the broker said of it.
+/// Waits until the coordinators have loaded all groups and transactional ids, and asserts that the
+/// broker logged no errors.
 fn assert_loaded(folder: &Path, stream: &mut TcpStream) {
     let groups = Request::ListGroups(ListGroupsRequestData::default());
     let ids = Request::ListTransactions(ListTransactionsRequestData::default());
@@ -221,7 +224,7 @@ fn assert_loaded(folder: &Path, stream: &mut TcpStream) {
     assert_eq!(said, "", "the broker had nothing to complain of");
 }
 
-/// Sends one frame over a connection of its own choice and says how it ended.
+/// Sends malformed frames, reconnecting as needed, and counts the outcomes.
 struct Sender<'b> {
     broker: &'b Broker,
     hostile: Hostile,
@@ -251,7 +254,7 @@ impl Sender<'_> {
         self.stream = stream;
     }
 
-    /// How it ended, and the connection if it can be used again.
+    /// Sends one frame. Returns the outcome, and the connection if it can be reused.
     fn exchange(
         &mut self,
         mut stream: TcpStream,
@@ -260,13 +263,13 @@ impl Sender<'_> {
         frame: Bytes,
         api: &ApiRange,
     ) -> (&'static str, Option<TcpStream>) {
-        // A peer may be cut while it writes.
+        // The broker may close the connection during the write.
         let (head, tail) = bytes.split_at(self.hostile.below(bytes.len() as u64) as usize);
         if stream.write_all(head).and_then(|()| stream.write_all(tail)).is_err() {
             return ("closed", None);
         }
         if lies {
-            // The rest never comes, and the other half of the connection stays open.
+            // Never send the rest of the frame, but keep the read half open.
             stream.shutdown(Shutdown::Write).unwrap_or(());
         }
         match read_frame(&mut stream) {
@@ -286,7 +289,8 @@ impl Sender<'_> {
     }
 }
 
-/// All APIs, shared out among the senders; how their requests ended.
+/// Sends malformed requests of all APIs from several threads, and returns the count of each
+/// outcome.
 fn pass(
     broker: &Broker,
     known: &Known,
@@ -324,7 +328,7 @@ fn pass(
 }
 
 #[test]
-fn malformed_requests_leave_a_broker_process_serving_and_its_memory_flat() {
+fn malformed_requests_neither_stop_the_broker_nor_grow_its_memory() {
     let (requests, seed) =
         (number("VERDICT_BAD_REQUESTS", REQUESTS), number("VERDICT_BAD_SEED", 1));
     let data = tempfile::tempdir().expect("a directory");
@@ -346,10 +350,10 @@ fn malformed_requests_leave_a_broker_process_serving_and_its_memory_flat() {
     assert_loaded(data.path(), &mut witness.stream);
 }
 
-/// Five hundred peers that claim a frame of the largest size, send a few bytes and wait; some that
-/// claim two gigabytes; some that say nothing.
+/// Opens 500 connections that announce frames of up to 2 GB, send a few bytes and stall. Some send
+/// nothing at all.
 #[test]
-fn half_open_connections_that_claim_much_take_little_and_hold_nobody_up() {
+fn half_open_connections_use_little_memory_and_block_no_client() {
     let data = tempfile::tempdir().expect("a directory");
     let broker = Broker::start(data.path());
     let (_, mut witness) = prepare(&broker);

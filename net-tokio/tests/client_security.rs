@@ -1,5 +1,5 @@
-//! `verdict mirror` and `verdict bench` get into other brokers by the properties that Apache Kafka's
-//! tools take.
+//! Tests that `verdict mirror` and `verdict bench` connect to secured brokers with the client
+//! properties that Apache Kafka's tools use.
 #![cfg(not(madsim))]
 
 use std::fs;
@@ -13,7 +13,7 @@ use verdict_net_tokio::client::{Client, Entry};
 use verdict_net_tokio::mirror::Mirror;
 use verdict_net_tokio::test_broker::TestBroker;
 
-/// What becomes of a client with these properties.
+/// Connects with the given client properties and sends a Metadata request.
 async fn enters(address: &str, properties: &str) -> Result<(), String> {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     fs::write(file.path(), properties).expect("written");
@@ -24,13 +24,13 @@ async fn enters(address: &str, properties: &str) -> Result<(), String> {
     client.call(9, &request).await.map(drop).map_err(|error| error.to_string())
 }
 
-/// A file of `tests/stores`, which `make.sh` there makes.
+/// Returns the path of a file in `tests/stores`, which `make.sh` in that directory generates.
 fn path(name: &str) -> String {
     format!("{}/tests/stores/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_encrypts_and_logs_in_and_says_what_is_wrong() {
+async fn client_connects_with_sasl_ssl_and_reports_misconfiguration() {
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let (jaas, keystore) = (format!("{module} user_alice=\"a=b;\";"), path("server.pem"));
     let broker = TestBroker::start_with(&[
@@ -46,7 +46,7 @@ async fn a_client_encrypts_and_logs_in_and_says_what_is_wrong() {
     let user =
         |password| format!("sasl.jaas.config={module} username=alice password=\"{password}\";");
     let sasl = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN";
-    // What the certificate is for.
+    // The certificate is issued for `localhost`.
     let address = broker.bootstrap().replace("127.0.0.1", "localhost");
     for (properties, expected) in [
         (format!("{sasl}\n{trust}\n{}", user("a=b;")), None),
@@ -68,7 +68,7 @@ async fn a_client_encrypts_and_logs_in_and_says_what_is_wrong() {
     }
 }
 
-/// Lets everybody read all topics, and nothing else.
+/// Creates an ACL that only allows the anonymous user to read all topics.
 async fn let_everybody_read(admin: &mut Client) {
     let creation = AclCreation {
         resource_type: 2,
@@ -86,7 +86,7 @@ async fn let_everybody_read(admin: &mut Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mirror_that_may_not_ask_for_settings_says_so_before_it_copies() {
+async fn mirror_without_describe_configs_permission_fails_before_copying() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("its address").port();
     drop(listener);
@@ -124,7 +124,7 @@ async fn a_mirror_that_may_not_ask_for_settings_says_so_before_it_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_shows_its_certificate_and_looks_at_the_brokers_name_unless_told_otherwise() {
+async fn client_presents_its_certificate_and_verifies_the_hostname_by_default() {
     let (keystore, truststore) = (path("server.pem"), path("ca.pem"));
     let broker = TestBroker::start_with(&[
         // The certificate is for localhost.

@@ -1,4 +1,4 @@
-//! The `verdict` process: what it prints, how it stops, and how it says why it cannot start.
+//! Tests the `verdict` process: its output, its shutdown, and its startup errors.
 #![cfg(not(madsim))]
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -10,7 +10,7 @@ use std::time::Duration;
 struct Broker {
     child: Child,
     stdout: BufReader<ChildStdout>,
-    /// The line it prints when it serves.
+    /// The line that the broker prints when it is ready.
     line: String,
 }
 
@@ -53,7 +53,7 @@ fn signal(broker: &Broker, name: &str) {
 }
 
 #[test]
-fn it_says_where_it_serves_and_stops_cleanly() {
+fn broker_prints_its_address_and_stops_cleanly_on_a_signal() {
     for name in ["INT", "TERM"] {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let data = dir.path().join("data");
@@ -62,7 +62,7 @@ fn it_says_where_it_serves_and_stops_cleanly() {
         assert!(broker.line.starts_with("verdict listens on 127.0.0.1:"), "{}", broker.line);
         assert!(broker.line.contains(data), "{}", broker.line);
         assert!(!broker.line.contains(":0 "), "the real port: {}", broker.line);
-        assert!(broker.line.ends_with("for good, durability fsync\n"), "{}", broker.line);
+        assert!(broker.line.ends_with("(persistent, durability fsync)\n"), "{}", broker.line);
         signal(&broker, name);
         let mut rest = String::new();
         broker.stdout.read_to_string(&mut rest).expect("readable");
@@ -72,14 +72,18 @@ fn it_says_where_it_serves_and_stops_cleanly() {
 }
 
 #[test]
-fn a_second_signal_stops_at_once() {
+fn second_signal_stops_the_broker_immediately() {
     let mut broker = serving(&["--listen", "127.0.0.1:0", "--ephemeral"]);
     let address = broker.line.split_whitespace().nth(3).expect("an address").to_owned();
-    // A peer in the middle of a request, which a clean stop gives two seconds.
+    // A clean shutdown waits two seconds for a client that has sent part of a request.
     let mut peer = TcpStream::connect(address).expect("connected");
     peer.write_all(&[0, 0, 0, 9, 1]).expect("written");
-    // Until the broker has seen it, a clean stop may be over before the second signal.
-    #[expect(clippy::disallowed_methods, reason = "nothing tells when the broker has read")]
+    // Wait until the broker has read the bytes. Otherwise the shutdown could finish before the
+    // second signal.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the test cannot observe when the broker has read the bytes"
+    )]
     std::thread::sleep(Duration::from_millis(300));
     signal(&broker, "INT");
     signal(&broker, "TERM");
@@ -87,9 +91,9 @@ fn a_second_signal_stops_at_once() {
 }
 
 #[test]
-fn an_ephemeral_broker_leaves_nothing() {
+fn ephemeral_broker_deletes_its_data_on_exit() {
     let mut broker = serving(&["serve", "--listen", "127.0.0.1:0", "--ephemeral"]);
-    assert!(broker.line.ends_with("until it stops, durability os\n"), "{}", broker.line);
+    assert!(broker.line.ends_with("(temporary, durability os)\n"), "{}", broker.line);
     let place = broker.line.split_whitespace().find(|word| word.starts_with('/'));
     let place = std::path::PathBuf::from(place.expect("a path"));
     assert!(place.is_dir());
@@ -99,7 +103,7 @@ fn an_ephemeral_broker_leaves_nothing() {
 }
 
 #[test]
-fn a_second_broker_on_the_same_data_is_refused() {
+fn second_broker_on_the_same_data_directory_is_rejected() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().to_str().expect("UTF-8");
     let args = ["--listen", "127.0.0.1:0", "--data", data];
@@ -108,7 +112,7 @@ fn a_second_broker_on_the_same_data_is_refused() {
 }
 
 #[test]
-fn a_directory_of_kafkas_is_refused_with_the_way_in_and_left_as_it_was() {
+fn kafka_log_directory_is_rejected_unchanged_with_an_import_hint() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for (name, text) in [
         ("meta.properties", "version=1\n"),
@@ -134,7 +138,7 @@ fn a_directory_of_kafkas_is_refused_with_the_way_in_and_left_as_it_was() {
 }
 
 #[test]
-fn connections_leave_open_files_for_the_data() {
+fn connection_limit_reserves_file_descriptors_for_data() {
     let script = "ulimit -n 300 && exec \"$0\" --listen 127.0.0.1:0 --ephemeral";
     let mut child = Command::new("sh")
         .args(["-c", script, env!("CARGO_BIN_EXE_verdict")])
@@ -164,14 +168,14 @@ fn connections_leave_open_files_for_the_data() {
 }
 
 #[test]
-fn a_taken_address_is_named() {
+fn bind_error_names_the_address() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("an address").to_string();
     assert!(refused(&["--listen", &address, "--ephemeral"], 3).contains(&address));
 }
 
 #[test]
-fn bad_settings_are_refused_with_file_line_and_key() {
+fn invalid_config_is_rejected_with_file_line_and_key() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("server.properties");
     std::fs::write(&file, "# a comment\nmax.connections=lots\n").expect("written");
@@ -184,7 +188,7 @@ fn bad_settings_are_refused_with_file_line_and_key() {
 }
 
 #[test]
-fn all_lines_to_change_are_named_in_one_go() {
+fn all_config_errors_are_reported_at_once() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("server.properties");
     let text = "listeners=SASL_SSL://localhost:0\nsuper.users=User:admin\n\
@@ -205,7 +209,7 @@ fn all_lines_to_change_are_named_in_one_go() {
     }
 }
 
-/// What a broker is told of itself, by Metadata v1: host and port.
+/// Returns the host and port that the broker advertises in a Metadata v1 response.
 fn advertised(address: &str) -> (String, i32) {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
@@ -216,7 +220,8 @@ fn advertised(address: &str) -> (String, i32) {
     stream.read_exact(&mut length).expect("a length");
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     stream.read_exact(&mut frame).expect("a frame");
-    // Correlation id, number of brokers, the first one's id, then its host and port.
+    // The response starts with the correlation id, the number of brokers, and the first broker's
+    // id, host and port.
     assert_eq!(frame[4..8], [0, 0, 0, 1], "one broker");
     let (host, rest) = frame[14..].split_at(usize::from(frame[13]));
     let port = rest.first_chunk().expect("a port");
@@ -224,7 +229,7 @@ fn advertised(address: &str) -> (String, i32) {
 }
 
 #[test]
-fn a_properties_file_of_apache_kafka_says_where_to_listen_and_store() {
+fn kafka_server_properties_set_listeners_and_log_dirs() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("server.properties");
     let data = dir.path().join("kraft-combined-logs");
@@ -244,20 +249,21 @@ fn a_properties_file_of_apache_kafka_says_where_to_listen_and_store() {
     assert!(data.join("journal-0").exists());
     let mut log = BufReader::new(broker.child.stderr.take().expect("piped"));
     let mut told = String::new();
-    while !told.contains("OUTSIDE listens on ") {
+    while !told.contains("listener=OUTSIDE address=") {
         assert!(log.read_line(&mut told).expect("readable") > 0, "{told}");
     }
-    let outside = told.split("OUTSIDE listens on ").nth(1).and_then(|rest| rest.split(';').next());
+    let outside =
+        told.split("listener=OUTSIDE address=").nth(1).and_then(|rest| rest.split(' ').next());
     let inside = broker.line.split_whitespace().nth(3).expect("an address");
     assert_eq!(advertised(inside), ("inside".to_owned(), 1));
     assert_eq!(advertised(outside.expect("an address")), ("outside".to_owned(), 2));
     signal(&broker, "TERM");
     assert_eq!(broker.child.wait().expect("ended").code(), Some(0));
-    assert!(told.contains("without effect here: num.io.threads"), "{told}");
+    assert!(told.contains("no effect in Verdict: num.io.threads"), "{told}");
 }
 
 #[test]
-fn options_go_after_the_verb_and_the_log_level_anywhere() {
+fn options_follow_the_subcommand_except_the_log_level() {
     for args in [
         ["--log", "error", "serve", "--ephemeral", "--listen", "127.0.0.1:0"],
         ["serve", "--log", "error", "--ephemeral", "--listen", "127.0.0.1:0"],
@@ -268,7 +274,7 @@ fn options_go_after_the_verb_and_the_log_level_anywhere() {
 }
 
 #[test]
-fn systemd_is_told_when_clients_are_served_and_when_it_stops() {
+fn systemd_is_notified_of_readiness_and_shutdown() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("notify");
     let mut sockets = vec![(UnixDatagram::bind(&file).expect("a socket"), file.into_os_string())];
@@ -291,7 +297,7 @@ fn systemd_is_told_when_clients_are_served_and_when_it_stops() {
         let mut command = verdict(&["--listen", "127.0.0.1:0", "--ephemeral"]);
         let mut broker = started(command.env("NOTIFY_SOCKET", name));
         let address = broker.line.split_whitespace().nth(3).expect("an address");
-        assert_eq!(news(), format!("READY=1\nSTATUS=Serves clients on {address}"));
+        assert_eq!(news(), format!("READY=1\nSTATUS=Serving clients on {address}"));
         signal(&broker, "TERM");
         assert!(news().starts_with("STOPPING=1\n"));
         assert_eq!(broker.child.wait().expect("ended").code(), Some(0));
@@ -299,7 +305,7 @@ fn systemd_is_told_when_clients_are_served_and_when_it_stops() {
 }
 
 #[test]
-fn man_pages_and_completions_know_every_verb() {
+fn man_pages_and_completions_cover_every_subcommand() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let prefix = dir.path().to_str().expect("UTF-8");
     assert!(verdict(&["manuals", prefix]).status().expect("it runs").success());

@@ -1,4 +1,4 @@
-//! What the pages for people say of a broker that clients really use.
+//! Tests the web console against a broker with real clients.
 #![cfg(not(madsim))]
 
 #[path = "support/http.rs"]
@@ -16,7 +16,7 @@ use self::http::{broker, get};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Text that a page must not take for its own.
+/// An id with markup and control characters, which the pages must escape.
 const ID: &str = "it's <script>mine</script> & \u{202e}\"yours\"";
 
 fn client(broker: &TestBroker) -> ClientConfig {
@@ -30,7 +30,7 @@ async fn send(producer: &FutureProducer, topic: &str) {
     producer.send(record, TIMEOUT).await.expect("delivered");
 }
 
-/// Loads a page until it says something; the whole page.
+/// Polls a page until it contains `text`, and returns the page.
 async fn says(address: &str, path: &str, text: &str) -> String {
     for _ in 0..100 {
         let page = get(address, path).body;
@@ -43,7 +43,7 @@ async fn says(address: &str, path: &str, text: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_holds_up_committed_readers_is_told_with_what_ends_it() {
+async fn console_shows_the_blocking_transaction_and_how_to_end_it() {
     let (broker, address) = broker();
     let mut config = client(&broker);
     config.set("transactional.id", ID).set("transaction.timeout.ms", "60000");
@@ -58,10 +58,10 @@ async fn who_holds_up_committed_readers_is_told_with_what_ends_it() {
     let page = page.replace("<span>", "").replace("</span>", "");
     for text in [
         "it's &lt;script&gt;mine&lt;/script&gt; &amp; \\u{202e}&quot;yours&quot;",
-        "<strong>2 records</strong> of 1 partition",
-        "orders-0</a>: nothing from offset 0 on",
-        "Next: the broker aborts it at ",
-        "That is its timeout of 1 min.",
+        "<strong>2 records</strong> in 1 partition",
+        "orders-0</a>: blocked from offset 0 onwards",
+        "The broker will abort it at ",
+        "The transaction timeout is 1 min.",
         "forceTerminateTransaction --transactionalId=$'it\\'s &lt;script&gt;mine&lt;/script&gt; &amp; \
          \\342\\200\\256&quot;yours&quot;'",
     ] {
@@ -70,18 +70,18 @@ async fn who_holds_up_committed_readers_is_told_with_what_ends_it() {
     assert!(!page.contains("<script"), "{page}");
     let first = get(&address, "/").body;
     assert!(
-        first.contains("1 transaction is at work"),
+        first.contains("1 transaction is in progress"),
         "a young one is no reason to worry: {first}"
     );
-    let page = says(&address, "/", "Yes, behind 1 transaction.").await;
-    assert!(page.contains("orders-0</a>: nothing from offset 0 on"), "{page}");
+    let page = says(&address, "/", "Yes, by 1 transaction.").await;
+    assert!(page.contains("orders-0</a>: blocked from offset 0 onwards"), "{page}");
 
     writer.commit_transaction(TIMEOUT).expect("committed");
-    says(&address, "/", "No transaction hides records for long.").await;
+    says(&address, "/", "No long-running transaction is blocking records.").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_shown_with_what_it_has_not_read() {
+async fn console_shows_the_lag_of_a_group() {
     let (broker, address) = broker();
     let writer: FutureProducer = client(&broker).create().expect("a producer");
     for _ in 0..5 {
@@ -93,21 +93,21 @@ async fn a_group_is_shown_with_what_it_has_not_read() {
     reader.commit(&offsets, CommitMode::Sync).expect("committed");
 
     let page = says(&address, "/groups", "1 group<").await;
-    assert!(page.contains("<strong>Nobody reads</strong>") && !page.contains("<script"), "{page}");
+    assert!(page.contains("<strong>Not consuming</strong>") && !page.contains("<script"), "{page}");
     let (_, link) = page.split_once("href=\"/group?").expect("a link to the group");
     let (query, _) = link.split_once('"').expect("its end");
     let one = get(&address, &format!("/group?{query}"));
     assert_eq!(one.status, 200);
-    assert!(one.body.contains("3 records not read."), "{}", one.body);
+    assert!(one.body.contains("Total lag: 3."), "{}", one.body);
     let topic = get(&address, "/topic?name=clicks").body;
-    assert!(topic.contains(": 3 not read"), "{topic}");
+    assert!(topic.contains(": lag 3"), "{topic}");
     assert_eq!(get(&address, "/topic?name=clock").status, 404);
     let found = get(&address, "/topics?search=LICK").body;
     assert!(found.contains("1 topic<") && found.contains(">clicks<"), "{found}");
 }
 
 #[test]
-fn a_page_loads_nothing_from_elsewhere() {
+fn console_loads_no_external_resources() {
     let (_broker, address) = broker();
     let page = get(&address, "/");
     assert_eq!(page.status, 200);

@@ -1,4 +1,4 @@
-//! The control interface, as tests in any language use it: over HTTP, on a process of its own.
+//! Tests the control API as the language kits use it: over HTTP, against a separate broker process.
 #![cfg(not(madsim))]
 
 use std::io::{BufRead, BufReader};
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use verdict_net_tokio::recorder::Recorder;
 use verdict_net_tokio::workload::{self, Target};
 
-/// A broker that is gone with its value.
+/// A broker process with the control API, which is killed on drop.
 struct Controlled {
     process: Child,
     bootstrap: String,
@@ -34,7 +34,7 @@ impl Controlled {
         Self { process, bootstrap, control }
     }
 
-    /// The status and the answer, if that is JSON.
+    /// Sends a request. Returns the status and the response body, which is null if it is not JSON.
     fn ask(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         let request = ureq::http::Request::builder()
             .method(method)
@@ -51,21 +51,21 @@ impl Controlled {
 
 impl Drop for Controlled {
     fn drop(&mut self) {
-        // An error says that it has ended.
+        // These calls fail if the process has already exited.
         self.process.kill().unwrap_or(());
         self.process.wait().map(drop).unwrap_or(());
     }
 }
 
 #[test]
-fn everything_that_is_described_is_there() {
+fn every_endpoint_in_the_openapi_document_exists() {
     let broker = Controlled::start();
     let (_, described) = broker.ask("GET", "/openapi.json", "");
     let paths = described["paths"].as_object().expect("paths");
     assert!(paths.len() > 10, "{paths:?}");
     for (path, verbs) in paths {
         let path = path.replace("{fault}", "1").replace("{group}", "g");
-        // It ends where the others do.
+        // Without `until_now`, the event stream would never end.
         let path = if path == "/events" { "/events?until_now=true".to_owned() } else { path };
         for verb in verbs.as_object().expect("verbs").keys() {
             let (status, answer) = broker.ask(&verb.to_uppercase(), &path, "");
@@ -76,7 +76,7 @@ fn everything_that_is_described_is_there() {
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_with_its_reason() {
+fn invalid_requests_are_rejected_with_a_reason() {
     let broker = Controlled::start();
     for (path, body, part) in [
         ("/faults", r#"{"at":{"response":"EndTx"},"do":"drop"}"#, "`EndTx`"),
@@ -104,7 +104,7 @@ fn what_cannot_be_done_is_refused_with_its_reason() {
     }
 }
 
-/// A request that somebody may think of: most of them good.
+/// Returns a random control request. Most are valid.
 fn drawn(random: &mut Rng) -> (&'static str, Value) {
     let places = [
         json!({"response": "*"}),
@@ -146,7 +146,7 @@ fn drawn(random: &mut Rng) -> (&'static str, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_is_asked_for_no_acknowledged_record_comes_to_harm() {
+async fn acknowledged_records_survive_random_control_requests() {
     for seed in 1..=3 {
         let broker = Controlled::start();
         let target =
@@ -166,13 +166,13 @@ async fn whatever_is_asked_for_no_acknowledged_record_comes_to_harm() {
             for _ in 0..40 {
                 let (path, body) = drawn(&mut random);
                 let (status, answer) = broker.ask("POST", path, &body.to_string());
-                // A disk that fails while it starts keeps a broker from serving.
+                // A disk fault during startup keeps the broker from becoming ready.
                 let is_answered = status < 500 || (status == 503 && answer["error"].is_string());
                 assert!(is_answered, "seed {seed}: {path} {body}: {status} {answer}");
             }
             broker.ask("DELETE", "/faults", "");
             broker.ask("POST", "/continue", "");
-            // After a failed sync only a restart helps.
+            // The broker only recovers from a failed fsync by restarting.
             broker.ask("POST", "/crash", "");
             broker
         })

@@ -1,6 +1,6 @@
-//! Settings of listeners and connections that are changed while the broker serves.
+//! Tests dynamic changes to the listener and connection configuration of a running broker.
 #![cfg(not(madsim))]
-#![expect(clippy::disallowed_methods, reason = "a change is taken over in real time")]
+#![expect(clippy::disallowed_methods, reason = "configuration changes take effect in real time")]
 
 #[path = "support/connection.rs"]
 mod connection;
@@ -32,7 +32,7 @@ fn call(stream: &mut (impl Read + Write), key: i16, version: i16, request: &Requ
     client::decode_response(key, version, answer.into()).expect("a readable one").1
 }
 
-/// Changes a setting of the broker, and expects that it is taken.
+/// Changes a broker config and asserts that the request succeeds.
 fn set(stream: &mut (impl Read + Write), name: &str, value: &str) {
     let text = |text: &str| KafkaString::from(text.to_owned());
     let config =
@@ -80,7 +80,8 @@ fn logs_in(address: &str, token: &'static str) -> bool {
     }
 }
 
-/// A broker with a plain listener for the change, and another one.
+/// Starts a broker with a plaintext admin listener and a second listener with the given name.
+/// Returns the broker, an admin connection and the second listener's address.
 fn beside(name: &str, settings: &[(&str, &str)]) -> (TestBroker, TcpStream, String) {
     let port = connection::free_port();
     let listeners = format!("PLAINTEXT://127.0.0.1:0,{name}://127.0.0.1:{port}");
@@ -92,7 +93,7 @@ fn beside(name: &str, settings: &[(&str, &str)]) -> (TestBroker, TcpStream, Stri
 }
 
 #[test]
-fn a_user_who_is_added_logs_in_and_one_who_is_taken_out_does_not() {
+fn added_user_can_authenticate_and_removed_user_cannot() {
     let jaas = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let alice = format!("{module} user_alice=a;");
@@ -109,7 +110,7 @@ fn a_user_who_is_added_logs_in_and_one_who_is_taken_out_does_not() {
 }
 
 #[test]
-fn a_listener_shows_another_certificate_and_keeps_it_when_the_next_one_is_not_there() {
+fn listener_switches_certificate_and_keeps_it_if_the_next_keystore_is_missing() {
     let (first, second) = (store("server.pem"), store("renewed.pem"));
     let path = |path: &std::path::Path| path.to_str().expect("UTF-8").to_owned();
     let first = path(&first);
@@ -130,7 +131,7 @@ fn a_listener_shows_another_certificate_and_keeps_it_when_the_next_one_is_not_th
 }
 
 #[test]
-fn at_a_start_a_listener_stays_shut_until_its_new_settings_can_be_used() {
+fn listener_stays_closed_at_startup_until_its_dynamic_config_is_usable() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("new.pem");
     fs::copy(store("renewed.pem"), &file).expect("copied");
@@ -148,7 +149,7 @@ fn at_a_start_a_listener_stays_shut_until_its_new_settings_can_be_used() {
     let after = shown(&address);
     fs::remove_file(&file).expect("removed");
     broker.restart();
-    // Who was to be kept out by the new settings would get in by the old ones.
+    // Falling back to the static config could admit clients that the dynamic config excludes.
     let client = thread::spawn({
         let address = address.clone();
         move || shown(&address)
@@ -160,7 +161,7 @@ fn at_a_start_a_listener_stays_shut_until_its_new_settings_can_be_used() {
 }
 
 #[test]
-fn fewer_connections_from_one_address_hold_for_the_next_ones() {
+fn lowered_max_connections_per_ip_applies_to_new_connections() {
     let broker = TestBroker::start_with(&[]);
     let mut operator = plain(&broker.bootstrap());
     assert!(is_served(&mut plain(&broker.bootstrap())));

@@ -1,4 +1,4 @@
-//! A test commands its broker: what librdkafka makes of faults at exact points.
+//! Tests how librdkafka handles faults that are injected at exact points.
 #![cfg(not(madsim))]
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ mod consumer;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A producer with an open transaction that holds one record.
+/// Returns a producer with an open transaction that contains one record.
 fn begun(broker: &RigBroker, value: &str) -> BaseProducer {
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())
@@ -34,7 +34,7 @@ fn write(producer: &BaseProducer, value: &str) {
 }
 
 #[test]
-fn a_commit_whose_answer_is_lost_took_effect_once() {
+fn commit_takes_effect_once_when_its_response_is_lost() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     let lost = broker.fault(&Fault::at_answer("EndTxn", "drop").of_client("payments"));
@@ -44,7 +44,7 @@ fn a_commit_whose_answer_is_lost_took_effect_once() {
 }
 
 #[test]
-fn a_producer_is_fenced_by_time() {
+fn producer_is_fenced_after_the_transaction_timeout() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "late");
     broker.advance(Duration::from_secs(900));
@@ -56,7 +56,7 @@ fn a_producer_is_fenced_by_time() {
 }
 
 #[test]
-fn a_commit_is_answered_before_readers_see_it() {
+fn commit_is_acknowledged_before_consumers_see_it() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "hold"));
@@ -69,7 +69,7 @@ fn a_commit_is_answered_before_readers_see_it() {
 }
 
 #[test]
-fn a_decided_commit_outlives_the_broker_and_comes_back_on_the_same_port() {
+fn prepared_commit_survives_a_crash_and_restart_on_the_same_port() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     let died = broker.fault(&Fault::at_mark("txn.prepare.persisted", "crash 20"));
@@ -83,7 +83,7 @@ fn a_decided_commit_outlives_the_broker_and_comes_back_on_the_same_port() {
 }
 
 #[test]
-fn events_say_what_the_client_was_told() {
+fn events_record_the_error_that_the_client_received() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     broker.fault(&Fault::at_request("EndTxn", "refuse COORDINATOR_NOT_AVAILABLE"));
@@ -100,7 +100,7 @@ fn events_say_what_the_client_was_told() {
 }
 
 #[test]
-fn a_late_request_of_a_zombie_comes_after_its_successor_began() {
+fn delayed_zombie_produce_is_rejected_after_fencing() {
     let broker = RigBroker::start();
     let zombie = begun(&broker, "a");
     let late = broker.fault(&Fault::at_request("Produce", "hold").of_id("payments"));
@@ -108,7 +108,7 @@ fn a_late_request_of_a_zombie_comes_after_its_successor_began() {
     assert!(broker.wait_for(late, TIMEOUT).struck);
     drop(zombie);
     let heir = begun(&broker, "heir");
-    // Harmless: it tells that the broker was there.
+    // This fault has no effect. It only shows that the broker reached the mark.
     let refused = broker.fault(&Fault::at_mark("partition.producer.epoch_below", "jump 0"));
     broker.go_on();
     heir.commit_transaction(TIMEOUT).expect("committed");
@@ -117,7 +117,7 @@ fn a_late_request_of_a_zombie_comes_after_its_successor_began() {
 }
 
 #[test]
-fn a_broker_that_is_down_or_held_ends_with_its_value() {
+fn crashed_or_held_broker_stops_on_drop() {
     let broker = RigBroker::start();
     broker.fault(&Fault::now("crash 3600000"));
     drop(broker);
@@ -129,7 +129,7 @@ fn a_broker_that_is_down_or_held_ends_with_its_value() {
 }
 
 #[test]
-fn a_broker_that_dies_while_it_stops_comes_back() {
+fn broker_restarts_after_a_crash_during_shutdown() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     producer.commit_transaction(TIMEOUT).expect("committed");

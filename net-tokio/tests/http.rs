@@ -1,4 +1,4 @@
-//! Metrics and health, as the tools of operators ask for them; and whoever else comes by that port.
+//! Tests the metrics and health endpoints, including with misbehaving HTTP clients.
 #![cfg(not(madsim))]
 
 #[path = "support/http.rs"]
@@ -14,10 +14,10 @@ use verdict_core::wire::{Request, client};
 
 use self::http::{broker, get};
 
-/// Far more than an answer takes.
+/// A timeout that is far longer than any response takes.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Sends a request and waits for its answer, whatever that is.
+/// Sends a Kafka request and waits for the response, which it discards.
 fn ask(stream: &mut TcpStream, request: &[u8]) {
     stream.write_all(request).expect("it reads");
     let mut length = [0; 4];
@@ -27,7 +27,7 @@ fn ask(stream: &mut TcpStream, request: &[u8]) {
 }
 
 #[test]
-fn a_broker_tells_its_health_and_figures() {
+fn broker_serves_health_and_metrics() {
     let (broker, address) = broker();
     let told = |path| {
         let answer = get(&address, path);
@@ -60,7 +60,7 @@ fn a_broker_tells_its_health_and_figures() {
         assert!(text.lines().any(|known| known == line), "{line}\n{text}");
     }
     assert!(get(&address, "/metrics").head.contains("text/plain; version=0.0.4"));
-    // Each metric is announced once: scrapers refuse the whole text otherwise.
+    // Each metric must be declared only once, or scrapers reject the whole response.
     let mut names: Vec<&str> = text.lines().filter(|line| line.starts_with("# TYPE ")).collect();
     let count = names.len();
     names.sort_unstable();
@@ -69,22 +69,22 @@ fn a_broker_tells_its_health_and_figures() {
 }
 
 #[test]
-fn a_broker_is_alive_behind_many_who_say_nothing() {
+fn liveness_check_succeeds_despite_many_idle_connections() {
     let (_broker, address) = broker();
     let connect = |_| {
         let mut stream = TcpStream::connect(&address).expect("it listens");
-        // Half a head.
+        // Send an incomplete request header.
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost:").expect("it is taken");
         stream
     };
     let silent: Vec<TcpStream> = (0..200).map(connect).collect();
     assert_eq!(get(&address, "/live").status, 200);
-    #[expect(clippy::disallowed_methods, reason = "a deadline of a test over real sockets")]
+    #[expect(clippy::disallowed_methods, reason = "a test over real sockets needs a real deadline")]
     let began = Instant::now();
     for mut stream in silent {
         stream.set_read_timeout(Some(PATIENCE)).expect("it can be set");
         let mut rest = Vec::new();
-        // Closed or reset, but not kept.
+        // The broker must close or reset the connection.
         if let Err(error) = stream.read_to_end(&mut rest) {
             assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
         }
@@ -93,7 +93,7 @@ fn a_broker_is_alive_behind_many_who_say_nothing() {
 }
 
 #[test]
-fn a_head_without_end_is_refused() {
+fn endless_request_header_is_rejected() {
     let (_broker, address) = broker();
     let mut stream = TcpStream::connect(&address).expect("it listens");
     stream.set_write_timeout(Some(PATIENCE)).expect("it can be set");

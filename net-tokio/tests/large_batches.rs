@@ -1,4 +1,4 @@
-//! Large batches wait in front of the node. Clients see nothing of that but time.
+//! Tests that the request scheduler's queuing of large batches affects only latency.
 #![cfg(not(madsim))]
 
 #[expect(dead_code, reason = "these tests need no encryption")]
@@ -40,7 +40,7 @@ fn broker(durability: &str, journal_bytes: &str) -> TestBroker {
     broker
 }
 
-/// One record of an idempotent producer.
+/// Encodes a Produce request with one record from an idempotent producer.
 fn produce(partition: i32, sequence: i32, bytes: usize, acks: i16) -> Bytes {
     let mut batch = BatchBuilder::new(-1).producer(7, 0, sequence);
     batch.push(None, Some(&vec![7; bytes]), &[]);
@@ -56,7 +56,7 @@ fn produce(partition: i32, sequence: i32, bytes: usize, acks: i16) -> Bytes {
     client::encode_produce(&data, 9, sequence, None).expect("encodable")
 }
 
-/// The error code and the offset of the next answer.
+/// Reads the next Produce response and returns its error code and base offset.
 fn produced(stream: &mut TcpStream) -> (i16, i64) {
     let frame = connection::frame(stream).expect("an answer in time");
     let (_, answer) = client::decode_response(0, 9, frame.into()).expect("an answer");
@@ -66,10 +66,10 @@ fn produced(stream: &mut TcpStream) -> (i16, i64) {
 }
 
 #[test]
-fn writers_that_outrun_the_journal_keep_their_order_are_refused_nothing_and_outlive_a_crash() {
+fn writes_that_outpace_the_journal_succeed_in_order_and_survive_a_crash() {
     const SENT: i32 = 60;
     for durability in ["fsync", "os"] {
-        // Three large batches fill it.
+        // Three large batches fill a journal of this size.
         let mut broker = broker(durability, "1048576");
         let address = &broker.bootstrap();
         std::thread::scope(|scope| {
@@ -96,7 +96,7 @@ fn writers_that_outrun_the_journal_keep_their_order_are_refused_nothing_and_outl
 }
 
 #[test]
-fn what_wants_no_answer_is_stored_although_its_sender_hangs_up_at_once() {
+fn acks_0_records_are_stored_when_the_producer_disconnects_immediately() {
     let broker = broker("fsync", "67108864");
     for partition in 0..PARTITIONS {
         let bytes = |sequence| if sequence < 30 { LARGE } else { SMALL };
@@ -105,7 +105,7 @@ fn what_wants_no_answer_is_stored_although_its_sender_hangs_up_at_once() {
         stream.write_all(&all.concat()).expect("sent");
         stream.shutdown(Shutdown::Write).expect("hung up");
         assert_eq!(stream.read(&mut [0]).expect("the broker hangs up too"), 0);
-        // The node learns of the end a moment later.
+        // The node may handle the disconnect slightly later, so retry.
         let mut stream = connection::plain(&broker.bootstrap());
         let follows = (0..100).any(|_| {
             stream.write_all(&produce(partition, 60, LARGE, -1)).expect("sent");

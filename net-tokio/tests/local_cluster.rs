@@ -1,9 +1,10 @@
-//! `torture` and `bench` with brokers of their own, over a temporary folder.
+//! Tests `verdict torture` and `verdict bench` with local clusters that use a temporary directory
+//! as their bucket.
 #![cfg(not(madsim))]
 
 use std::process::Command;
 
-/// The exit code, stdout and stderr.
+/// Runs `verdict` and returns its exit code, stdout and stderr.
 fn verdict(line: &str) -> (Option<i32>, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_verdict")).args(line.split(' ')).output();
     let output = output.expect("it runs");
@@ -12,52 +13,55 @@ fn verdict(line: &str) -> (Option<i32>, String, String) {
 }
 
 #[test]
-fn three_members_keep_their_word_through_every_death_that_a_folder_allows() {
+fn three_brokers_survive_every_fault_that_needs_no_s3_bucket() {
     let (code, out, log) =
         verdict("torture --members 3 --rounds 9 --life-ms 200 -o verdict.lease.ms=1500");
     assert_eq!(code, Some(0), "{log}");
-    for death in "crash loss pause nap restart twin heir blackout cut-others".split(' ') {
+    for death in "crash long-crash pause lease-pause restart duplicate-id takeover-crash \
+                  crash-all cut-peers"
+        .split(' ')
+    {
         assert!(out.lines().any(|line| line.starts_with(death)), "{death}\n{out}");
     }
-    assert!(out.contains("the lease is 1.5 s\n9 deaths survived: "), "{out}");
+    assert!(out.contains("the lease is 1.5 s\n9 faults survived: "), "{out}");
 }
 
 #[test]
-fn a_death_that_cannot_be_brought_about_is_not_passed_over() {
+fn requested_fault_without_its_prerequisite_is_an_error() {
     let (code, _, log) = verdict("torture --members 2 --deaths cut-bucket");
     assert_eq!(code, Some(1));
-    assert!(log.contains("`cut-bucket` needs a bucket"), "{log}");
+    assert!(log.contains("`cut-bucket` requires an s3:// bucket"), "{log}");
 }
 
 #[test]
-fn a_member_that_does_not_start_says_why() {
+fn broker_startup_failure_is_reported_with_its_cause() {
     let (code, _, log) = verdict("torture --members 2 -o verdict.lease.ms=soon");
     assert_eq!(code, Some(1));
-    assert!(log.contains("ended by itself") && log.contains("verdict.lease.ms"), "{log}");
+    assert!(log.contains("exited unexpectedly") && log.contains("verdict.lease.ms"), "{log}");
 }
 
 #[test]
-fn the_bench_counts_the_puts_of_commits() {
+fn bench_counts_puts_per_commit() {
     let (code, out, log) = verdict("bench --members 2 --workloads commits --seconds 0.1");
     assert_eq!(code, Some(0), "{log}");
     assert!(cell(&out, "2 members, bucket + 0 ms | 100", 7) > 0.0, "{out}");
 }
 
-/// The number in a column of the row that begins so.
+/// Returns the number in the given column of the table row that starts with `row`.
 fn cell(table: &str, row: &str, column: usize) -> f64 {
     let row = table.lines().find(|line| line.starts_with(&format!("| {row} "))).expect(table);
     row.split('|').nth(column).and_then(|cell| cell.trim().parse().ok()).expect(table)
 }
 
 #[test]
-fn the_bench_measures_the_core_without_a_broker() {
+fn bench_measures_the_core_without_a_broker() {
     let (code, out, log) = verdict("bench --core --rounds 1 --seconds 0.02");
     assert_eq!(code, Some(0), "{log}");
     assert!(cell(&out, "produce-100b-x1", 3) > 0.0 && cell(&out, "transactions-1x20p", 3) > 0.0);
 }
 
 #[test]
-fn the_bench_tells_what_the_writer_beside_a_paced_client_wrote() {
+fn bench_reports_background_throughput_next_to_a_paced_client() {
     let broker = verdict_net_tokio::test_broker::TestBroker::start();
     let workload = "--workloads beside-large-produce --rounds 1 --seconds 0.3";
     let (code, out, log) = verdict(&format!("bench --bootstrap {} {workload}", broker.bootstrap()));
@@ -66,7 +70,7 @@ fn the_bench_tells_what_the_writer_beside_a_paced_client_wrote() {
 }
 
 #[test]
-fn the_bench_gets_answers_over_many_connections_however_short_the_round() {
+fn bench_gets_responses_on_many_connections_in_a_very_short_round() {
     let broker = verdict_net_tokio::test_broker::TestBroker::start();
     let workload = "--workloads growth-connections-100$ --rounds 1 --seconds 0.001";
     let (code, out, log) = verdict(&format!("bench --bootstrap {} {workload}", broker.bootstrap()));

@@ -1,9 +1,12 @@
-//! The whole adapter in a simulated network: transactional clients through clogged links, kills,
-//! losses of power and restarts, under many seeds.
+//! Runs the whole server in a simulated network under many seeds, with transactional clients,
+//! clogged links, kills, power losses and restarts.
 //!
-//! `RUSTFLAGS="--cfg madsim" CARGO_TARGET_DIR=target/sim MADSIM_TEST_SEED=1 MADSIM_TEST_NUM=20 \
-//!  cargo test -p verdict-net-tokio --test madsim_server`. A failure prints its seed. The simulator's
-//! oracles have the word, as in `verdict torture` over real processes.
+//! ```sh
+//! RUSTFLAGS="--cfg madsim" CARGO_TARGET_DIR=target/sim MADSIM_TEST_SEED=1 MADSIM_TEST_NUM=20 \
+//!   cargo test -p verdict-net-tokio --test madsim_server
+//! ```
+//!
+//! A failure prints its seed. As in `verdict torture`, the simulator's oracles check the history.
 #![cfg(madsim)]
 
 use std::net::{IpAddr, SocketAddr};
@@ -30,10 +33,10 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 const PRODUCERS: u8 = 4;
 const PARTITIONS: u16 = 3;
-/// How many things go wrong in a run.
+/// The number of faults per run.
 const FAULTS: u32 = 12;
 
-/// A broker node that boots whenever it is restarted, on the disk it had.
+/// Creates a madsim node that starts the broker on the same disk at every restart.
 fn broker(disk: &MemoryDisk) -> NodeHandle {
     let address: SocketAddr = BROKER.parse().expect("an address");
     let disk = disk.clone();
@@ -44,7 +47,7 @@ fn broker(disk: &MemoryDisk) -> NodeHandle {
         .init(move || {
             let files = disk.boot(|| thread_rng().gen_range(5..2_000));
             async move {
-                // The sender lives as long as the server does: nobody stops it cleanly.
+                // Keep the sender alive as long as the server, which is never shut down cleanly.
                 let (_phase, phases) = watch::channel(Phase::Run);
                 let mut settings = Settings { listen: BROKER.to_owned(), ..Settings::default() };
                 for (name, value) in SETTINGS {
@@ -62,7 +65,7 @@ fn broker(disk: &MemoryDisk) -> NodeHandle {
         .build()
 }
 
-/// One thing that goes wrong, and is over when this returns.
+/// Injects one random fault and returns after it has been healed.
 async fn fault(broker: &NodeHandle, clients: &[NodeHandle], disk: &MemoryDisk) {
     let net = NetSim::current();
     let pause = |most| Duration::from_millis(thread_rng().gen_range(1..most));
@@ -80,7 +83,7 @@ async fn fault(broker: &NodeHandle, clients: &[NodeHandle], disk: &MemoryDisk) {
             Handle::current().restart(broker.id());
         }
         1 => {
-            // Requests are lost, answers get through; or the other way round.
+            // Block either the requests or the responses.
             let (source, target) = if thread_rng().gen_bool(0.5) {
                 (victim.id(), broker.id())
             } else {
@@ -104,7 +107,7 @@ async fn fault(broker: &NodeHandle, clients: &[NodeHandle], disk: &MemoryDisk) {
 }
 
 #[madsim::test]
-async fn commits_hold_through_cuts_kills_and_losses_of_power() {
+async fn commits_survive_network_partitions_kills_and_power_loss() {
     let disk = MemoryDisk::new();
     let broker = broker(&disk);
     let target =

@@ -1,4 +1,4 @@
-//! librdkafka against a broker in this process: idempotence, transactions, isolation, fencing.
+//! Tests librdkafka against an in-process broker: idempotence, transactions, isolation and fencing.
 #![cfg(not(madsim))]
 
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ fn producer(broker: &TestBroker, transactional_id: Option<&str>) -> FutureProduc
     config.create().expect("a producer")
 }
 
-/// A transactional producer whose id is its own from here on.
+/// Returns a transactional producer that has called InitProducerId.
 fn initialized(broker: &TestBroker, transactional_id: &str) -> FutureProducer {
     let producer = producer(broker, Some(transactional_id));
     producer.init_transactions(TIMEOUT).expect("InitProducerId");
@@ -38,7 +38,7 @@ async fn send(producer: &FutureProducer, topic: &str, value: &str) -> Result<i64
     delivered.map(|delivery| delivery.offset).map_err(|(error, _)| error)
 }
 
-/// What a consumer is shown of partition 0 from its start to its end.
+/// Consumes partition 0 from beginning to end and returns the values.
 fn read(broker: &TestBroker, topic: &str, isolation: &str) -> Vec<String> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())
@@ -54,9 +54,9 @@ fn read(broker: &TestBroker, topic: &str, isolation: &str) -> Vec<String> {
         .expect("the beginning is an offset");
     consumer.assign(&assignment).expect("an assignment");
     let mut values = Vec::new();
-    #[expect(clippy::disallowed_methods, reason = "a deadline of a test over real sockets")]
+    #[expect(clippy::disallowed_methods, reason = "a test over real sockets needs a real deadline")]
     let deadline = Instant::now() + TIMEOUT;
-    #[expect(clippy::disallowed_methods, reason = "a deadline of a test over real sockets")]
+    #[expect(clippy::disallowed_methods, reason = "a test over real sockets needs a real deadline")]
     while Instant::now() < deadline {
         match consumer.poll(Duration::from_millis(200)) {
             Some(Ok(message)) => {
@@ -71,7 +71,7 @@ fn read(broker: &TestBroker, topic: &str, isolation: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idempotent_records_are_there_once_and_in_order() {
+async fn idempotent_records_are_stored_once_and_in_order() {
     let broker = TestBroker::start();
     let producer = producer(&broker, None);
     let sent: Vec<String> = (0..100).map(|number| number.to_string()).collect();
@@ -82,7 +82,7 @@ async fn idempotent_records_are_there_once_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_committed_transaction_is_visible_and_an_aborted_one_only_uncommitted() {
+async fn aborted_records_are_visible_only_with_read_uncommitted() {
     let broker = TestBroker::start();
     let producer = initialized(&broker, "t");
     producer.begin_transaction().expect("begun");
@@ -96,7 +96,7 @@ async fn a_committed_transaction_is_visible_and_an_aborted_one_only_uncommitted(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_transaction_is_hidden_from_read_committed() {
+async fn open_transaction_is_hidden_from_read_committed() {
     let broker = TestBroker::start();
     let producer = initialized(&broker, "t");
     producer.begin_transaction().expect("begun");
@@ -108,7 +108,7 @@ async fn an_open_transaction_is_hidden_from_read_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_producer_of_an_id_fences_the_first() {
+async fn second_producer_with_the_same_transactional_id_fences_the_first() {
     let broker = TestBroker::start();
     let zombie = initialized(&broker, "t");
     zombie.begin_transaction().expect("begun");

@@ -1,11 +1,11 @@
-//! `verdict rehearse` on the payment service of `examples/`: its mistake is found, and the corrected
-//! one passes.
+//! Runs `verdict rehearse` on the payment service in `examples/`. It must find the bug, and the
+//! fixed service must pass.
 #![cfg(not(madsim))]
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// The example, which is built beside the tests.
+/// Returns the path of the example binary, which is built together with the tests.
 fn payments() -> PathBuf {
     let verdict = Path::new(env!("CARGO_BIN_EXE_verdict"));
     verdict.with_file_name("examples").join("payments")
@@ -28,22 +28,22 @@ fn said(output: &Output) -> String {
 }
 
 #[test]
-fn a_commit_that_is_tried_again_as_a_new_transaction_is_found() {
+fn commit_retried_as_a_new_transaction_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let found = rehearse(dir.path(), "broken", &["--runs", "12", "--findings", "1"]);
     let text = said(&found);
     assert_eq!(found.status.code(), Some(129), "{text}");
-    assert!(text.contains("was done twice: "), "{text}");
-    assert!(text.contains("did it again in another transaction"), "{text}");
+    assert!(text.contains("was processed twice: "), "{text}");
+    assert!(text.contains("processed it again in another transaction"), "{text}");
     let page = std::fs::read_to_string(dir.path().join("rehearsal-1.html")).expect("a page");
-    assert!(page.contains("was done twice"));
+    assert!(page.contains("was processed twice"));
     let file = dir.path().join("rehearsal-1.toml").display().to_string();
     let again = rehearse(dir.path(), "broken", &["--replay", &file]);
     assert_eq!(again.status.code(), Some(129), "{}", said(&again));
 }
 
 #[test]
-fn a_service_that_goes_on_from_what_is_committed_passes() {
+fn service_that_resumes_from_committed_offsets_passes() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let passed = rehearse(dir.path(), "fixed", &["--runs", "8", "--jobs", "2"]);
     assert_eq!(passed.status.code(), Some(0), "{}", said(&passed));
@@ -51,9 +51,13 @@ fn a_service_that_goes_on_from_what_is_committed_passes() {
 }
 
 #[test]
-fn topics_that_do_not_belong_together_are_told_before_any_fault() {
+fn missing_match_key_is_reported_before_any_fault() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let told = rehearse(dir.path(), "fixed", &["--match", "header:order"]);
     assert_eq!(told.status.code(), Some(129));
-    assert!(said(&told).contains("without any fault the record at offset 0"), "{}", said(&told));
+    assert!(
+        said(&told).contains("the run without faults failed: the record at offset 0"),
+        "{}",
+        said(&told)
+    );
 }

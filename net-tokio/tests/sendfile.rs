@@ -1,4 +1,4 @@
-//! Consumers get the records from the segment files, and none that are not there.
+//! Tests that consumers receive exactly the bytes in the segment files.
 #![cfg(not(madsim))]
 
 #[path = "support/connection.rs"]
@@ -42,7 +42,8 @@ fn fetch(from: i64) -> Bytes {
     client::encode_request(&Request::Fetch(request), 12, 1, Some("sent")).expect("encodable")
 }
 
-/// The whole log, a fetch of up to a MiB after the other; an error when the broker hangs up.
+/// Fetches the whole log, up to 1 MiB at a time. Returns an error if the broker closes the
+/// connection.
 fn consume(broker: &TestBroker) -> io::Result<Vec<u8>> {
     consume_over(connection::plain(&broker.bootstrap()))
 }
@@ -92,13 +93,13 @@ fn stored(data: &Path) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_gets_what_is_stored_from_memory_and_from_files() {
+async fn consumer_receives_the_stored_bytes_from_memory_and_from_files() {
     let settings = [("log.segment.bytes", "1048576"), ("num.partitions", "1")];
     let mut broker = TestBroker::start_with(&settings);
     produce(&broker).await;
     let first = consumed(&broker);
     assert!(first.len() > RECORDS as usize * RECORD_BYTES);
-    // A stop writes everything, and after a start nothing is in memory.
+    // A clean shutdown flushes everything, and the restarted broker has nothing cached.
     broker.restart();
     assert!(segments(broker.data()).len() > 3);
     for read in ["once, and checked", "not at all"] {
@@ -108,7 +109,7 @@ async fn a_consumer_gets_what_is_stored_from_memory_and_from_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_encrypted_consumer_gets_the_same_bytes() {
+async fn tls_consumer_receives_the_same_bytes() {
     let (own, port) = (connection::store("server.pem"), connection::free_port());
     let mut broker = TestBroker::start_with(&[
         ("num.partitions", "1"),
@@ -123,7 +124,7 @@ async fn an_encrypted_consumer_gets_the_same_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_is_cut_off_when_the_files_are_cut_behind_the_brokers_back() {
+async fn consumer_is_disconnected_when_segments_are_truncated_externally() {
     let settings = [("log.segment.bytes", "1048576"), ("num.partitions", "1")];
     let broker = TestBroker::start_with(&settings);
     produce(&broker).await;

@@ -1,5 +1,5 @@
-//! A broker process is killed with SIGKILL under transactional load: every acknowledged commit is
-//! whole afterwards, nothing is there twice, nothing aborted is visible.
+//! Kills a broker process with SIGKILL under a transactional workload. Every acknowledged commit
+//! must survive in full, with no duplicates and no aborted records visible.
 #![cfg(not(madsim))]
 
 use std::net::TcpListener;
@@ -26,19 +26,19 @@ async fn acknowledged_commits_survive_a_few_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "half a minute; `cargo test --test sigkill -- --ignored`, or `verdict torture`"]
+#[ignore = "takes 30 s; run `cargo test --test sigkill -- --ignored` or `verdict torture`"]
 async fn acknowledged_commits_survive_fifty_kills() {
     survives(50, 800).await;
 }
 
-/// Runs a command of the shell, as an operator does.
+/// Runs a shell command and asserts that it succeeds.
 fn shell(command: &str) {
     let status = Command::new("sh").args(["-c", command]).status().expect("there is a shell");
     assert!(status.success(), "{command}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_is_there_already_dies_by_command_and_is_judged() {
+async fn external_broker_is_killed_by_command_and_checked() {
     let folder = tempfile::tempdir().expect("the temporary folder can be written");
     let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     let address = address.expect("there is a free port").to_string();

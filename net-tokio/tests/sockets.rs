@@ -1,5 +1,4 @@
-//! What the adapter does with connections, whatever the broker behind it: order, bad frames,
-//! limits, peers that leave.
+//! Tests the server's connection handling: response order, invalid frames, limits and disconnects.
 #![cfg(not(madsim))]
 
 use std::io::{ErrorKind, Read, Write};
@@ -17,13 +16,13 @@ fn connect(broker: &TestBroker) -> TcpStream {
     stream
 }
 
-/// A frame of ApiVersions v2, which has no body.
+/// Encodes an ApiVersions v2 request, which has no body.
 fn api_versions(correlation_id: i32) -> bytes::Bytes {
     let request = Request::ApiVersions(ApiVersionsRequest::default());
     client::encode_request(&request, 2, correlation_id, Some("sockets")).expect("encodable")
 }
 
-/// The correlation id of the next answer.
+/// Reads the next response and returns its correlation id.
 fn answer(stream: &mut TcpStream) -> i32 {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("a length");
@@ -40,7 +39,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn pipelined_requests_are_answered_in_their_order() {
+fn pipelined_requests_get_responses_in_order() {
     let broker = TestBroker::start();
     let mut stream = connect(&broker);
     let many: Vec<u8> = (0..500).flat_map(|id| api_versions(id).to_vec()).collect();
@@ -51,7 +50,7 @@ fn pipelined_requests_are_answered_in_their_order() {
 }
 
 #[test]
-fn a_request_may_arrive_byte_by_byte() {
+fn request_may_arrive_byte_by_byte() {
     let broker = TestBroker::start();
     let mut stream = connect(&broker);
     stream.set_nodelay(true).expect("an option");
@@ -62,7 +61,7 @@ fn a_request_may_arrive_byte_by_byte() {
 }
 
 #[test]
-fn bad_frames_close_their_connection_and_no_other() {
+fn invalid_frame_closes_only_its_own_connection() {
     let broker = TestBroker::start_with(&[("socket.request.max.bytes", "1000")]);
     let mut witness = connect(&broker);
     let table: [(&str, &[u8]); 5] = [
@@ -81,7 +80,7 @@ fn bad_frames_close_their_connection_and_no_other() {
     assert_eq!(answer(&mut witness), 1);
 }
 
-/// Whether nothing comes for a while, neither an answer nor the connection's end.
+/// Returns whether the connection stays open for a short time without a response.
 fn is_kept_waiting(stream: &mut TcpStream) -> bool {
     stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
     let read = stream.read(&mut [0; 1]);
@@ -90,7 +89,7 @@ fn is_kept_waiting(stream: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn connections_beyond_the_limit_wait_until_one_leaves() {
+fn connection_beyond_max_connections_waits_until_another_closes() {
     let mut broker = TestBroker::start_with(&[("max.connections", "1")]);
     let mut first = connect(&broker);
     first.write_all(&api_versions(1)).expect("written");
@@ -106,7 +105,7 @@ fn connections_beyond_the_limit_wait_until_one_leaves() {
 }
 
 #[test]
-fn connections_beyond_the_limit_of_their_address_are_closed() {
+fn connection_beyond_max_connections_per_ip_is_closed() {
     let broker = TestBroker::start_with(&[("max.connections.per.ip", "1")]);
     let mut first = connect(&broker);
     first.write_all(&api_versions(1)).expect("written");
@@ -115,13 +114,13 @@ fn connections_beyond_the_limit_of_their_address_are_closed() {
 }
 
 #[test]
-fn an_idle_connection_is_closed() {
+fn idle_connection_is_closed() {
     let broker = TestBroker::start_with(&[("connections.max.idle.ms", "100")]);
     assert!(is_closed(&mut connect(&broker)));
 }
 
 #[test]
-fn a_frame_larger_than_the_whole_budget_is_served_alone() {
+fn frame_larger_than_the_memory_pool_is_served() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1")]);
     let mut streams: Vec<TcpStream> = (0..20).map(|_| connect(&broker)).collect();
     for stream in &mut streams {
@@ -133,7 +132,7 @@ fn a_frame_larger_than_the_whole_budget_is_served_alone() {
 }
 
 #[test]
-fn a_restarted_broker_listens_where_it_did() {
+fn restarted_broker_listens_on_the_same_address() {
     let mut broker = TestBroker::start();
     for end in [TestBroker::restart, TestBroker::crash] {
         let mut before = connect(&broker);
@@ -145,9 +144,9 @@ fn a_restarted_broker_listens_where_it_did() {
     }
 }
 
-/// A hundred peers that claim frames they never send, with a budget of one megabyte.
+/// 100 clients announce frames that they never send, against a memory pool of 1 MB.
 #[test]
-fn claimed_lengths_hold_nobody_up() {
+fn announced_frame_sizes_do_not_block_other_clients() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1000000")]);
     let mut claims: Vec<TcpStream> = (0..100).map(|_| connect(&broker)).collect();
     for stream in &mut claims {
@@ -161,9 +160,9 @@ fn claimed_lengths_hold_nobody_up() {
     }
 }
 
-/// Peers that send as many bytes as the budget has, and then no more, until they leave.
+/// Clients fill the memory pool with partial frames, stall, and then disconnect.
 #[test]
-fn frames_that_stall_give_back_what_they_drew() {
+fn stalled_frames_release_their_memory_on_disconnect() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1000000")]);
     let mut stalled: Vec<TcpStream> = (0..8).map(|_| connect(&broker)).collect();
     for stream in &mut stalled {
@@ -179,14 +178,14 @@ fn frames_that_stall_give_back_what_they_drew() {
 }
 
 #[test]
-fn frames_that_need_the_whole_budget_each_all_arrive() {
+fn concurrent_frames_larger_than_the_memory_pool_all_complete() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1000000")]);
     let address = broker.bootstrap();
     let senders = (0..6).map(|id| {
         let address = address.clone();
         std::thread::spawn(move || {
             let mut stream = TcpStream::connect(address).expect("connected");
-            // ApiVersions may be followed by bytes that nobody reads.
+            // The broker ignores trailing bytes after an ApiVersions request.
             let mut frame = api_versions(id).to_vec();
             frame.resize(2_000_000, 0);
             let length = u32::try_from(frame.len() - 4).expect("small");
@@ -201,7 +200,7 @@ fn frames_that_need_the_whole_budget_each_all_arrive() {
 }
 
 #[test]
-fn without_a_host_clients_of_both_kinds_are_served() {
+fn listener_without_a_host_serves_ipv4_and_ipv6() {
     let broker = TestBroker::start_with(&[("listeners", "PLAINTEXT://:0")]);
     let port = broker.bootstrap().rsplit(':').next().expect("a port").to_owned();
     let has_v6 = std::net::TcpListener::bind("[::1]:0").is_ok();

@@ -1,4 +1,5 @@
-//! Peers that stall with what others wait for: they are cut, and nobody else notices for long.
+//! Tests that clients that stall while holding memory are disconnected, so that they delay other
+//! clients only briefly.
 #![cfg(not(madsim))]
 
 use std::io::{Read, Write};
@@ -13,7 +14,8 @@ use rdkafka::producer::{FutureProducer, FutureRecord};
 use verdict_core::wire::{ApiVersionsRequest, Request, client};
 use verdict_net_tokio::test_broker::TestBroker;
 
-/// Less than the 30 s that a peer has for an answer or a frame when nobody waits.
+/// A timeout below the 30 s that a client gets to transfer a frame when no other client is waiting
+/// for memory.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn connect(broker: &TestBroker) -> TcpStream {
@@ -22,7 +24,7 @@ fn connect(broker: &TestBroker) -> TcpStream {
     stream
 }
 
-/// The bytes of the next answer.
+/// Reads the next response and returns its size.
 fn answer(stream: &mut TcpStream) -> usize {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("a length in time");
@@ -32,7 +34,7 @@ fn answer(stream: &mut TcpStream) -> usize {
 }
 
 #[test]
-fn senders_that_stall_with_the_whole_budget_are_cut_when_others_wait() {
+fn stalled_senders_are_disconnected_when_others_wait_for_memory() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1000000")]);
     let mut stalled: Vec<TcpStream> = (0..6).map(|_| connect(&broker)).collect();
     for stream in &mut stalled {
@@ -48,7 +50,7 @@ fn senders_that_stall_with_the_whole_budget_are_cut_when_others_wait() {
     }
 }
 
-/// A Fetch of partition 0 for up to so many bytes.
+/// Encodes a Fetch request for up to `max_bytes` of partition 0.
 fn fetch(max_bytes: i32) -> bytes::Bytes {
     let partition = FetchPartition::default()
         .with_partition(0)
@@ -68,7 +70,7 @@ fn fetch(max_bytes: i32) -> bytes::Bytes {
 }
 
 #[tokio::test]
-async fn consumers_that_do_not_take_their_answers_are_cut_when_others_wait() {
+async fn stalled_consumers_are_disconnected_when_others_wait_for_memory() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "30000000")]);
     let mut config = ClientConfig::new();
     let producer: FutureProducer =
@@ -78,7 +80,7 @@ async fn consumers_that_do_not_take_their_answers_are_cut_when_others_wait() {
         let record = FutureRecord::<(), [u8]>::to("large").payload(&payload).partition(0);
         producer.send(record, PATIENCE).await.expect("written");
     }
-    // More than sockets take in by themselves.
+    // These responses are larger than the socket buffers.
     let mut stalled: Vec<TcpStream> = (0..4).map(|_| connect(&broker)).collect();
     for stream in &mut stalled {
         stream.write_all(&fetch(25_000_000)).expect("written");

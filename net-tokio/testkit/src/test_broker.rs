@@ -1,4 +1,4 @@
-//! A broker inside a test: real sockets, real files, gone with its value.
+//! An in-process broker for tests, with real sockets and real files.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -13,10 +13,10 @@ use verdict_server::server::{Env, Phase, serve};
 use verdict_server::storage::{DataDir, DiskFiles};
 use verdict_transport::entropy::entropy;
 
-/// How long a broker may take to serve.
+/// The time that a broker may take to become ready.
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs a broker on a thread of its own, so that a test may be async or not.
+/// Runs a broker on a dedicated thread and runtime, so that both sync and async tests can use it.
 pub(crate) fn on_thread<E: Debug>(
     broker: impl Future<Output = Result<(), E>> + Send + 'static,
 ) -> JoinHandle<()> {
@@ -25,17 +25,18 @@ pub(crate) fn on_thread<E: Debug>(
             .worker_threads(2)
             .enable_all()
             .build()
-            .expect("a runtime can be made");
-        runtime.block_on(broker).expect("the broker serves");
+            .expect("failed to build a tokio runtime");
+        runtime.block_on(broker).expect("the test broker failed");
     })
 }
 
-/// A broker on `127.0.0.1` with a temporary data directory, both gone when it is dropped.
+/// A broker on `127.0.0.1` with a temporary data directory. Dropping it stops the broker and
+/// deletes the directory.
 ///
 /// ```no_run
 /// let mut broker = verdict_testkit::test_broker::TestBroker::start();
 /// println!("{}", broker.bootstrap());
-/// broker.crash(); // … and it serves again, on the same data and address.
+/// broker.crash(); // The broker restarts with the same data and address.
 /// ```
 pub struct TestBroker {
     settings: Settings,
@@ -50,70 +51,72 @@ struct Life {
 }
 
 impl TestBroker {
-    /// Starts a broker with the default settings.
+    /// Starts a broker with the default configuration.
     ///
     /// # Panics
-    /// When it cannot serve: a test has no use for the error.
+    /// Panics if the broker fails to start.
     #[must_use]
     pub fn start() -> Self {
         Self::start_with(&[])
     }
 
-    /// Starts a broker with these settings, Kafka's names and values.
+    /// Starts a broker with the given Kafka configuration properties.
     ///
     /// # Panics
-    /// When a setting is refused or it cannot serve.
+    /// Panics if a property is invalid or the broker fails to start.
     #[must_use]
     pub fn start_with(properties: &[(&str, &str)]) -> Self {
         let mut settings = settings(properties);
-        let data = tempfile::tempdir().expect("a temporary directory can be made");
+        let data = tempfile::tempdir().expect("failed to create a temporary data directory");
         let (life, address) = Life::start(settings.clone(), &data);
-        // Later lives listen where clients already look.
+        // Keep the port across restarts, so that clients can reconnect.
         settings.listen = address.to_string();
         Self { settings, data, address, life: Some(life) }
     }
 
-    /// Where it listens, as clients want it.
+    /// Returns the address to use as `bootstrap.servers`.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         self.address.to_string()
     }
 
-    /// Its data directory.
+    /// Returns the path of the data directory.
     #[must_use]
     pub fn data(&self) -> &std::path::Path {
         self.data.path()
     }
 
-    /// Stops it cleanly and starts it again.
+    /// Shuts the broker down cleanly and starts it again.
     ///
     /// # Panics
-    /// When it does not serve again.
+    /// Panics if the broker fails to restart.
     pub fn restart(&mut self) {
         self.next_life(Phase::Stop, |_| {});
     }
 
-    /// As [`restart`](Self::restart), and does something to its data directory while it is down.
+    /// Like [`restart`](Self::restart), but calls `down` with the data directory while the broker
+    /// is stopped.
     ///
     /// # Panics
-    /// When it does not serve again.
+    /// Panics if the broker fails to restart.
     pub fn restart_after(&mut self, down: impl FnOnce(&std::path::Path)) {
         self.next_life(Phase::Stop, down);
     }
 
-    /// Drops everything it was doing, in the node, on its way to disk and to clients, and starts
-    /// it again on what is in its files. The system's page cache survives, as with `kill -9`.
+    /// Crashes the broker and restarts it from its files. In-memory state, pending writes and
+    /// unsent responses are lost. The page cache survives, as with `kill -9`.
     ///
     /// # Panics
-    /// When it does not serve again.
+    /// Panics if the broker fails to restart.
     pub fn crash(&mut self) {
         self.next_life(Phase::Kill, |_| {});
     }
 
-    /// As [`crash`](Self::crash), and does something to its data directory while it is down.
+    /// Like [`crash`](Self::crash), but calls `down` with the data directory while the broker is
+    /// stopped.
     ///
     /// # Panics
-    /// When it does not serve again.
+    /// Panics if the broker fails to restart.
     pub fn crash_after(&mut self, down: impl FnOnce(&std::path::Path)) {
         self.next_life(Phase::Kill, down);
     }
@@ -122,14 +125,14 @@ impl TestBroker {
         self.end(end);
         down(self.data.path());
         let (life, address) = Life::start(self.settings.clone(), &self.data);
-        assert_eq!(address, self.address, "a broker comes back where it was");
+        assert_eq!(address, self.address, "the broker restarted on a different address");
         self.life = Some(life);
     }
 
     fn end(&mut self, phase: Phase) {
         if let Some(life) = self.life.take() {
             life.phase.send_replace(phase);
-            life.thread.join().expect("the broker's thread does not panic");
+            life.thread.join().expect("the broker thread panicked");
         }
     }
 }
@@ -140,29 +143,34 @@ impl Drop for TestBroker {
     }
 }
 
-/// The settings of a broker on this machine.
+/// Builds the configuration of a broker that listens on a free loopback port.
 pub(crate) fn settings(properties: &[(&str, &str)]) -> Settings {
     let mut settings = Settings { listen: "127.0.0.1:0".to_owned(), ..Settings::default() };
     for (key, value) in properties {
-        settings.set(key, value).expect("a test knows its settings");
+        settings.set(key, value).expect("invalid broker property");
     }
-    settings.finish().expect("a test knows its settings");
+    settings.finish().expect("invalid broker configuration");
     settings
 }
 
 impl Life {
     fn start(settings: Settings, data: &TempDir) -> (Self, SocketAddr) {
-        let files = DiskFiles::new(DataDir::open(data.path()).expect("the directory is ours"));
+        let files =
+            DiskFiles::new(DataDir::open(data.path()).expect("failed to open the data directory"));
         let (phase, phases) = watch::channel(Phase::Run);
         let (ready, is_ready) = mpsc::channel();
         let env = Env {
             files: Arc::new(files),
-            entropy: entropy().expect("the system has entropy"),
+            entropy: entropy().expect("failed to read system entropy"),
             phase: phases,
-            on_ready: Box::new(move |address| ready.send(address).unwrap_or(())),
+            on_ready: Box::new(move |address| {
+                // This fails only if the test has stopped waiting.
+                let _ = ready.send(address);
+            }),
         };
         let thread = on_thread(serve(settings, env));
-        let address = is_ready.recv_timeout(READY_TIMEOUT).expect("the broker serves in time");
+        let address =
+            is_ready.recv_timeout(READY_TIMEOUT).expect("the broker did not become ready");
         (Self { phase, thread }, address)
     }
 }

@@ -1,6 +1,9 @@
-//! Clients that have to say who they are, by a password or a certificate.
+//! Tests client authentication with passwords and certificates.
 #![cfg(not(madsim))]
-#![expect(clippy::disallowed_methods, reason = "logins end, and files are looked at, in real time")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "sessions expire and keystores are polled in real time"
+)]
 
 #[path = "../support/connection.rs"]
 mod connection;
@@ -50,7 +53,8 @@ fn handshake(stream: &mut (impl Read + Write), mechanism: &str) -> io::Result<i1
     }
 }
 
-/// Logs in by PLAIN; for how long that is good, or why not.
+/// Authenticates with SASL/PLAIN. Returns the session lifetime in milliseconds, or the error
+/// message.
 fn log_in(stream: &mut (impl Read + Write), token: &'static str) -> Result<i64, String> {
     assert_eq!(handshake(stream, "PLAIN").expect("an answer"), 0);
     let request = SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
@@ -71,7 +75,7 @@ fn is_served(stream: &mut (impl Read + Write)) -> bool {
     matches!(call(stream, METADATA, 9, request), Ok(Response::Metadata(_)))
 }
 
-/// A broker whose clients log in by PLAIN, with more settings.
+/// Starts a broker that requires SASL/PLAIN, with additional properties.
 fn with_passwords(protocol: &str, more: &[(&str, &str)]) -> TestBroker {
     let listener = format!("{protocol}://127.0.0.1:0");
     let jaas = format!("listener.name.{}.plain.sasl.jaas.config", protocol.to_lowercase());
@@ -86,7 +90,7 @@ fn with_passwords(protocol: &str, more: &[(&str, &str)]) -> TestBroker {
 }
 
 #[test]
-fn a_client_is_served_when_it_has_logged_in_and_not_before() {
+fn client_is_served_only_after_authentication() {
     let (key, none) = (store("server.pem"), "");
     let tls = [
         ("ssl.keystore.type", "PEM"),
@@ -104,13 +108,13 @@ fn a_client_is_served_when_it_has_logged_in_and_not_before() {
     assert!(encrypted_is_refused(plain(&broker.bootstrap())), "no TLS at all");
 }
 
-/// Whether somebody is cut off who speaks plainly where TLS is spoken.
+/// Returns whether a plaintext request to a TLS listener fails.
 fn encrypted_is_refused(mut stream: impl Read + Write) -> bool {
     handshake(&mut stream, "PLAIN").is_err()
 }
 
 #[test]
-fn a_login_that_ends_is_renewed_on_its_connection_or_ends_it() {
+fn expired_session_closes_the_connection_unless_reauthenticated() {
     let lifetime = ("connections.max.reauth.ms", "1500");
     let broker = with_passwords("SASL_PLAINTEXT", &[lifetime]);
     let connect = || plain(&broker.bootstrap());
@@ -128,7 +132,7 @@ fn a_login_that_ends_is_renewed_on_its_connection_or_ends_it() {
 }
 
 #[test]
-fn who_begins_a_login_and_does_not_end_it_is_cut_off() {
+fn incomplete_handshake_is_closed_after_the_idle_timeout() {
     let key = store("server.pem");
     let tls = [
         ("connections.max.idle.ms", "500"),
@@ -147,7 +151,7 @@ fn who_begins_a_login_and_does_not_end_it_is_cut_off() {
 }
 
 #[test]
-fn a_listener_has_as_many_connections_as_it_may() {
+fn listener_enforces_its_own_max_connections() {
     let most = ("listener.name.sasl_plaintext.max.connections", "1");
     let broker = with_passwords("SASL_PLAINTEXT", &[most]);
     let mut first = plain(&broker.bootstrap());
@@ -167,7 +171,7 @@ fn common_name(stream: &Encrypted) -> String {
 }
 
 #[test]
-fn new_certificates_are_shown_without_a_restart_and_broken_ones_are_not() {
+fn valid_keystore_is_reloaded_and_invalid_keystore_is_ignored() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let own = dir.path().join("own.pem");
     let copy = |name: &str| std::fs::copy(store(name), &own).expect("copied");
@@ -191,7 +195,7 @@ fn new_certificates_are_shown_without_a_restart_and_broken_ones_are_not() {
 }
 
 #[test]
-fn where_certificates_are_required_nobody_is_served_without_one() {
+fn required_client_auth_rejects_missing_and_untrusted_certificates() {
     let (own, trusted) = (store("openssl.p12"), store("trust.jks"));
     let (open, known, stranger) = (free_port(), free_port(), store("stranger.pem"));
     let listeners = format!("SSL://127.0.0.1:0,OPEN://127.0.0.1:{open},KNOWN://127.0.0.1:{known}");
@@ -220,7 +224,7 @@ fn where_certificates_are_required_nobody_is_served_without_one() {
 }
 
 #[test]
-fn nothing_is_taken_from_a_client_that_is_over_its_quota() {
+fn throttled_connection_is_muted_for_the_throttle_time() {
     let broker = with_passwords("SASL_PLAINTEXT", &[]);
     let mut alice = plain(&broker.bootstrap());
     log_in(&mut alice, "\0alice\0a secret").expect("the password");
@@ -232,7 +236,8 @@ fn nothing_is_taken_from_a_client_that_is_over_its_quota() {
     let request = AlterClientQuotasRequestData::default().with_entries(vec![entry]);
     let answer = call(&mut alice, ALTER_QUOTAS, 1, Request::AlterClientQuotas(request));
     assert!(matches!(answer, Ok(Response::AlterClientQuotas(_))));
-    // Eleven partitions are free, one is owed, and one is too many.
+    // The burst covers 11 partitions. The 12th overdraws the quota, so the next request is
+    // throttled.
     let create = |name, partitions| {
         let topic = create_topics_request::CreatableTopic::default()
             .with_name(KafkaString::from_static(name))
@@ -243,7 +248,7 @@ fn nothing_is_taken_from_a_client_that_is_over_its_quota() {
     let first = call(&mut alice, CREATE_TOPICS, 7, create("many", 12));
     let Ok(Response::CreateTopics(first)) = first else { panic!("{first:?}") };
     assert_eq!(first.throttle_time_ms, 0);
-    // Who sends the next requests without waiting for answers is not served sooner.
+    // Pipelining further requests does not bypass the throttle.
     let encode = |version, request: &Request| {
         client::encode_request(request, version, 7, Some("logins")).expect("encodable").to_vec()
     };

@@ -1,4 +1,5 @@
-//! Logins by tokens whose keys are fetched from their issuer, who changes them and is away at times.
+//! Tests OAUTHBEARER authentication against an issuer that rotates its JWKS keys and is sometimes
+//! unavailable.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -17,7 +18,7 @@ use verdict_net_tokio::test_broker::TestBroker;
 
 use crate::connection::{ask, plain, store};
 
-/// A key of the issuer's.
+/// A signing key of the issuer.
 struct Key {
     id: &'static str,
     pair: EcdsaKeyPair,
@@ -29,7 +30,7 @@ impl Key {
         Self { id, pair }
     }
 
-    /// The set of keys that has only this one.
+    /// Returns a JWKS that contains only this key.
     fn published(&self) -> String {
         let (x, y) = self.pair.public_key().as_ref()[1..].split_at(32);
         let [x, y] = [x, y].map(|half| URL_SAFE_NO_PAD.encode(half));
@@ -49,10 +50,10 @@ impl Key {
     }
 }
 
-/// What the issuer answers; `None` while it is away.
+/// The JWKS that the issuer serves, or `None` while it is unavailable.
 type Answer = Arc<Mutex<Option<String>>>;
 
-/// An issuer on this machine; its port.
+/// Starts an issuer on loopback and returns its port.
 fn issuer(answer: Answer) -> u16 {
     let text = std::fs::read(store("server.pem")).expect("a file");
     let chain = CertificateDer::pem_slice_iter(&text).map(|one| one.expect("a certificate"));
@@ -70,7 +71,7 @@ fn issuer(answer: Answer) -> u16 {
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let body = answer.lock().expect("no panic").clone();
-            // Who is cut off tries again.
+            // Errors are ignored, because the broker retries a failed fetch.
             if let Some(body) = body {
                 serve(stream, Arc::clone(&config), &body).unwrap_or(());
             }
@@ -93,10 +94,10 @@ fn serve(stream: TcpStream, config: Arc<ServerConfig>, body: &str) -> io::Result
     stream.get_mut().flush()
 }
 
-/// Whether a client with this token is let in.
+/// Returns whether a client can authenticate with this token.
 fn is_let_in(broker: &TestBroker, token: &str) -> bool {
     let mut stream = plain(&broker.bootstrap());
-    // SaslHandshake v0, behind which tokens are sent as they are.
+    // After SaslHandshake v0, SASL messages are sent without a Kafka header.
     let mut handshake = vec![0, 17, 0, 0, 0, 0, 0, 7, 0xff, 0xff, 0, 11];
     handshake.extend(b"OAUTHBEARER");
     let message = format!("n,,\x01auth=Bearer {token}\x01\x01").into_bytes();
@@ -109,7 +110,7 @@ fn is_let_in(broker: &TestBroker, token: &str) -> bool {
 }
 
 #[test]
-fn keys_are_renewed_and_hold_while_their_issuer_is_away() {
+fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
     let (first, second) = (Key::new("first"), Key::new("second"));
     let answer = Answer::default();
     let port = issuer(Arc::clone(&answer));

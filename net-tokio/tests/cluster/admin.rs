@@ -1,4 +1,5 @@
-//! Administrators get the same answers whichever member they ask, also when they ask all at once.
+//! Tests that admin clients get consistent responses from every broker, including for concurrent
+//! requests.
 
 use std::time::Duration;
 
@@ -16,10 +17,11 @@ use verdict_net_tokio::client::Client;
 use crate::TIMEOUT;
 use crate::cluster::{Crowd, PARTITIONS, TOPIC};
 
-/// Often enough that some of the requests race.
+/// Enough rounds that some of the requests race.
 const RACES: i32 = 10;
 
-/// A connection to each member, once it knows the topic and so all who joined before it.
+/// Connects to each broker and waits until it knows the topic, and therefore all brokers that
+/// joined before the topic was created.
 async fn clients(crowd: &Crowd) -> Vec<Client> {
     let request = Request::Metadata(MetadataRequestData::default().with_topics(None));
     let mut clients = Vec::new();
@@ -43,7 +45,7 @@ async fn ask_all(clients: &mut [Client], version: i16, request: Request) -> Vec<
     answers.into_iter().map(|answer| answer.expect("answered")).collect()
 }
 
-/// One has succeeded, and the others are told one of these.
+/// Asserts that exactly one request succeeded and that the others failed with one of `losses`.
 fn assert_one_won(answers: &[Response], losses: &[ErrorCode]) {
     let codes = answers.iter().map(|answer| match answer {
         Response::CreateTopics(data) => data.topics[0].error_code,
@@ -56,7 +58,7 @@ fn assert_one_won(answers: &[Response], losses: &[ErrorCode]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_members_name_the_same_controller_and_the_same_voters() {
+async fn all_brokers_report_the_same_controller_and_voters() {
     let crowd = Crowd::start().await;
     let mut clients = clients(&crowd).await;
     let log = TopicData::default()
@@ -84,7 +86,7 @@ async fn all_members_name_the_same_controller_and_the_same_voters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_loses_the_race_for_a_topic_is_told_that_it_exists() {
+async fn losing_create_topics_race_returns_topic_already_exists() {
     let crowd = Crowd::start().await;
     let mut clients = clients(&crowd).await;
     for race in 0..RACES {
@@ -99,7 +101,7 @@ async fn who_loses_the_race_for_a_topic_is_told_that_it_exists() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_loses_the_race_for_another_change_is_told_to_ask_again() {
+async fn losing_create_partitions_race_returns_not_controller() {
     let crowd = Crowd::start().await;
     let mut clients = clients(&crowd).await;
     for race in 1..=RACES {
@@ -110,7 +112,7 @@ async fn who_loses_the_race_for_another_change_is_told_to_ask_again() {
         let request = CreatePartitionsRequestData::default().with_topics(vec![topic]);
         let request = Request::CreatePartitions(request.with_timeout_ms(30_000));
         let answers = ask_all(&mut clients, 3, request).await;
-        // The second is for one that came too late to race.
+        // `InvalidPartitions` is the error for a request that arrived after the race was decided.
         assert_one_won(&answers, &[ErrorCode::NotController, ErrorCode::InvalidPartitions]);
     }
 }

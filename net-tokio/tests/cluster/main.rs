@@ -1,5 +1,6 @@
-//! Three broker processes over one folder as their bucket, and librdkafka: what was committed is there
-//! once, whoever dies, and who is only restarted is not missed.
+//! Runs librdkafka against three broker processes that share a directory as their bucket. Committed
+//! records must appear exactly once whichever broker is killed, and a rolling restart must cause no
+//! client errors.
 #![cfg(not(madsim))]
 
 mod admin;
@@ -20,7 +21,7 @@ use self::cluster::{Crowd, PARTITIONS, TOPIC};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a producer knows of a transaction.
+/// The outcome of a transaction as its producer knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Committed,
@@ -28,7 +29,7 @@ enum End {
     Unknown,
 }
 
-/// What became of each transaction, by the value that it wrote to every partition.
+/// The outcome of each transaction, keyed by the value that it wrote to every partition.
 type Ends = BTreeMap<String, End>;
 
 fn producer(bootstrap: &str, id: &str) -> Result<BaseProducer, KafkaError> {
@@ -41,7 +42,7 @@ fn producer(bootstrap: &str, id: &str) -> Result<BaseProducer, KafkaError> {
     Ok(producer)
 }
 
-/// Does something again as long as the client says that this helps.
+/// Retries an operation as long as its error is retriable.
 fn persist(act: impl Fn() -> Result<(), KafkaError>) -> Result<(), KafkaError> {
     loop {
         match act() {
@@ -60,7 +61,7 @@ fn transaction(producer: &BaseProducer, value: &str) -> Result<(), KafkaError> {
     persist(|| producer.commit_transaction(TIMEOUT))
 }
 
-/// Writes transactions until it is told to stop. Errors of the client's go to `shown`.
+/// Writes transactions until `stop` is set, and collects the client's errors.
 fn write(bootstrap: &str, id: &str, stop: &AtomicBool, shown: &mut Vec<String>) -> Ends {
     let mut ends = Ends::new();
     while !stop.load(Ordering::Relaxed) {
@@ -92,8 +93,8 @@ fn write(bootstrap: &str, id: &str, stop: &AtomicBool, shown: &mut Vec<String>) 
     ends
 }
 
-/// Two producers that write while something happens to the members: what became of their transactions,
-/// and what errors they showed.
+/// Runs two producers while the given function disrupts the cluster. Returns the transaction
+/// outcomes and the client errors.
 async fn write_while(
     crowd: &mut Crowd,
     happens: impl AsyncFnOnce(&mut Crowd),
@@ -118,7 +119,8 @@ async fn write_while(
     (ends, shown)
 }
 
-/// A transaction that is not in the partitions as its producer was told: in all of them once, or in none.
+/// Describes the first transaction whose records contradict its outcome. A transaction must appear
+/// once in every partition or not at all.
 fn wrong(crowd: &Crowd, ends: &Ends) -> Option<String> {
     let logs = crowd.read();
     ends.iter().find_map(|(value, end)| {
@@ -138,7 +140,7 @@ async fn judge(crowd: &Crowd, ends: &Ends) {
     let committed = ends.values().filter(|end| **end == End::Committed).count();
     assert!(committed > 10, "the load got nowhere: {committed} of {}", ends.len());
     let began = Instant::now();
-    // The last transactions may be committed and not shown yet.
+    // The last transactions may be committed but not yet visible.
     while let Some(wrong) = wrong(crowd, ends) {
         assert!(began.elapsed() < TIMEOUT, "{wrong}");
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -146,12 +148,12 @@ async fn judge(crowd: &Crowd, ends: &Ends) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_are_whole_whichever_member_is_killed() {
+async fn transactions_stay_atomic_whichever_broker_is_killed() {
     let mut crowd = Crowd::start().await;
     let (ends, _) = write_while(&mut crowd, async |crowd: &mut Crowd| {
         for id in 1..=3 {
             crowd.kill(id);
-            // Longer than a lease: others lead before it is back.
+            // Wait longer than the lease, so that other brokers take over before the restart.
             tokio::time::sleep(Duration::from_secs(3)).await;
             crowd.begin(id).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -162,7 +164,7 @@ async fn transactions_are_whole_whichever_member_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_show_no_error_while_members_are_restarted_one_after_the_other() {
+async fn rolling_restart_causes_no_client_errors() {
     let mut crowd = Crowd::start().await;
     let (ends, shown) = write_while(&mut crowd, async |crowd: &mut Crowd| {
         for id in 1..=3 {

@@ -1,4 +1,5 @@
-//! The same records in a bucket: one of format 1, one that a directory has moved into, and back.
+//! Tests the same data in a bucket: a bucket of format 1, a data directory that is migrated into a
+//! bucket, and the migration back.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -10,21 +11,21 @@ use tempfile::TempDir;
 
 use super::{SETTINGS, Served, all_is_there, contents, open, unpack};
 
-/// A member over the folder `bucket`, with the data directory `data` beside it.
+/// A clustered broker that uses the subdirectories `bucket` and `data` of its root directory.
 struct Member {
     root: PathBuf,
     address: String,
     process: Child,
 }
 
-/// The program, run in a folder.
+/// Builds a `verdict` command that runs in `root`.
 fn verdict(root: &Path, words: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_verdict"));
     command.current_dir(root).args(words.split(' '));
     command
 }
 
-/// What it says when it refuses.
+/// Runs a command that must fail with exit code 4, and returns its stderr.
 fn refusal(root: &Path, words: &str) -> String {
     let output = verdict(root, words).output().expect("it runs");
     assert_eq!(output.status.code(), Some(4), "{output:?}");
@@ -78,7 +79,7 @@ impl Drop for Member {
     }
 }
 
-/// A folder with one in it that holds what was stored.
+/// Creates a temporary directory and unpacks a fixture into one subdirectory of it.
 fn with(folder: &str, stored: &str) -> TempDir {
     let root = tempfile::tempdir().expect("a temporary directory");
     std::fs::create_dir(root.path().join(folder)).expect("created");
@@ -87,24 +88,24 @@ fn with(folder: &str, stored: &str) -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_of_format_1_opens_whole() {
+async fn format_1_bucket_is_read_completely() {
     let root = with("bucket", "bucket");
     let member = Member::start(root.path());
     all_is_there(member, "bucket", 12).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_moves_into_a_bucket_whole_and_is_not_served_alone_by_mistake() {
+async fn directory_migrates_into_a_bucket_and_cannot_be_served_standalone() {
     let root = with("data", "stopped");
     let before = contents(root.path());
     all_is_there(Member::start(root.path()), "moved in", 12).await;
     let after = contents(root.path());
     assert!(before.iter().all(|(path, bytes)| after.get(path) == Some(bytes)), "its files stay");
-    assert!(refusal(root.path(), "serve --data data").contains("have moved into a bucket"));
+    assert!(refusal(root.path(), "serve --data data").contains("were moved to a bucket"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_that_its_members_have_left_becomes_a_directory_again() {
+async fn bucket_is_imported_into_a_directory_after_all_brokers_left() {
     let root = with("data", "stopped");
     let member = Member::start(root.path());
     assert!(
@@ -117,11 +118,13 @@ async fn a_bucket_that_its_members_have_left_becomes_a_directory_again() {
     });
     all_is_there(broker, "moved out", 12).await;
     std::fs::remove_dir_all(root.path().join("bucket/segments")).expect("removed");
-    assert!(refusal(root.path(), "import --bucket bucket --data out").contains("lacks records of"));
+    assert!(
+        refusal(root.path(), "import --bucket bucket --data out").contains("are missing: object")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_that_was_cut_off_before_or_after_the_founding_is_finished_by_the_next_start() {
+async fn interrupted_migration_is_completed_at_the_next_start() {
     for lost in [&["data/cache"][..], &["data/cache", "bucket/metadata", "bucket/lives"]] {
         let root = with("data", "stopped");
         Member::start(root.path()).stop();
@@ -133,11 +136,11 @@ async fn a_move_that_was_cut_off_before_or_after_the_founding_is_finished_by_the
 }
 
 #[test]
-fn a_directory_moves_neither_into_another_cluster_nor_without_its_journal() {
+fn migration_is_rejected_for_a_foreign_cluster_or_unclean_shutdown() {
     let root = with("bucket", "bucket");
     std::fs::rename(with("data", "stopped").path().join("data"), root.path().join("data"))
         .expect("moved");
-    assert!(refusal(root.path(), SERVE).contains("holds a cluster already"));
+    assert!(refusal(root.path(), SERVE).contains("already contains a cluster"));
     assert!(!root.path().join("data/verdict-moved").exists());
     assert!(refusal(with("data", "killed").path(), SERVE).contains("not stopped cleanly"));
 }

@@ -1,7 +1,8 @@
-//! What others stored opens whole: directories of the first release, and of Apache Kafka 4.4.0 with two
-//! `log.dirs` and a metadata log that begins in a snapshot. Of each there is one whose broker had stopped,
-//! and one whose broker was killed. All have a transaction open, committed and aborted ones, a compacted
-//! topic, deleted records, and a group of each protocol. `format-1/make.py` wrote them.
+//! Tests that existing data is read completely: data directories of Verdict's first release, and of
+//! Apache Kafka 4.4.0 with two `log.dirs` and a metadata log that starts at a snapshot. Each exists
+//! once after a clean shutdown and once after a kill. All contain open, committed and aborted
+//! transactions, a compacted topic, deleted records, and a group of each protocol.
+//! `format-1/make.py` generated them.
 #![cfg(not(madsim))]
 
 mod buckets;
@@ -24,7 +25,8 @@ use verdict_net_tokio::test_broker::TestBroker;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What keeps their age from counting. Their coordinators' topics have two partitions, which nobody says.
+/// Properties that keep the old fixtures from expiring. The fixtures' internal topics have two
+/// partitions, which the broker must detect without configuration.
 const SETTINGS: [(&str, &str); 4] = [
     ("log.retention.ms", "-1"),
     ("log.cleaner.enable", "false"),
@@ -32,10 +34,10 @@ const SETTINGS: [(&str, &str); 4] = [
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "2147483647"),
 ];
 
-/// A broker that serves what was stored.
+/// A broker that serves a fixture.
 trait Served {
     fn bootstrap(&self) -> String;
-    /// It dies and comes back.
+    /// Crashes and restarts the broker.
     fn crash(&mut self);
 }
 
@@ -49,14 +51,14 @@ impl Served for TestBroker {
     }
 }
 
-/// Unpacks what is kept beside this file.
+/// Unpacks a fixture archive from `tests/`.
 fn unpack(name: &str, target: &Path) {
     let archive = format!("{}/tests/{name}.tgz", env!("CARGO_MANIFEST_DIR"));
     let unpacked = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(target).status();
     assert!(unpacked.expect("tar runs").success(), "{archive}");
 }
 
-/// A broker on a data directory that `fill` makes.
+/// Starts a broker on a data directory that `fill` populates.
 fn open(fill: impl FnOnce(&Path)) -> TestBroker {
     let mut broker = TestBroker::start_with(&SETTINGS);
     broker.restart_after(|data: &Path| {
@@ -78,7 +80,7 @@ fn clear(data: &Path) {
     }
 }
 
-/// Every file below a folder, with its bytes.
+/// Returns the contents of all files in a directory, recursively.
 fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(folder).expect("a folder") {
@@ -103,16 +105,16 @@ fn consumer(broker: &impl Served, group: &str, isolation: &str) -> BaseConsumer 
         .expect("a consumer")
 }
 
-/// Offsets, keys and values of a partition, as a consumer is shown them.
+/// Consumes a partition and returns the offset, key and value of each record.
 fn read(broker: &impl Served, topic: &str, partition: i32, isolation: &str) -> Vec<String> {
     let consumer = consumer(broker, "nobody", isolation);
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(topic, partition, Offset::Beginning).expect("an offset");
     consumer.assign(&assignment).expect("an assignment");
     let mut records = Vec::new();
-    #[expect(clippy::disallowed_methods, reason = "a deadline of a test over real sockets")]
+    #[expect(clippy::disallowed_methods, reason = "a test over real sockets needs a real deadline")]
     let deadline = Instant::now() + TIMEOUT;
-    #[expect(clippy::disallowed_methods, reason = "a deadline of a test over real sockets")]
+    #[expect(clippy::disallowed_methods, reason = "a test over real sockets needs a real deadline")]
     while Instant::now() < deadline {
         match consumer.poll(Duration::from_millis(200)) {
             Some(Ok(message)) => {
@@ -129,7 +131,7 @@ fn read(broker: &impl Served, topic: &str, partition: i32, isolation: &str) -> V
     panic!("{topic}-{partition} was not read to its end in time, only {records:?}");
 }
 
-/// The records of the first topic that no transaction holds up.
+/// Returns the committed records of a partition of `orders` below the last stable offset.
 fn orders(partition: i32) -> Vec<String> {
     let plain = (0..30).filter(|number| number % 2 == partition);
     let plain = plain.map(|number| format!("{} k{number}: plain {number}", number / 2));
@@ -137,7 +139,7 @@ fn orders(partition: i32) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_of_the_first_release_opens_whole() {
+async fn first_release_directory_is_read_completely() {
     for name in ["stopped", "killed"] {
         let broker = open(|data| unpack(&format!("format-1/{name}"), data));
         all_is_there(broker, name, 12).await;
@@ -145,7 +147,7 @@ async fn a_directory_of_the_first_release_opens_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_apache_kafka_are_imported_whole_and_stay_as_they_are() {
+async fn kafka_directories_are_imported_completely_and_left_unchanged() {
     for name in ["stopped", "killed"] {
         let kafkas = tempfile::tempdir().expect("a temporary directory");
         unpack(&format!("kafka-dirs/{name}"), kafkas.path());
@@ -157,7 +159,8 @@ async fn directories_of_apache_kafka_are_imported_whole_and_stay_as_they_are() {
             let report = import.run().expect("imported");
             assert!(!report.differs(), "{report}");
         });
-        // Apache Kafka notes once a minute what was deleted: after a crash it has the records again.
+        // Apache Kafka checkpoints log start offsets once a minute, so the deleted records reappear
+        // after a crash.
         let deleted = if name == "killed" { 0 } else { 12 };
         all_is_there(broker, name, deleted).await;
         assert!(contents(kafkas.path()) == before, "{name}: a file of the source changed");
@@ -165,7 +168,7 @@ async fn directories_of_apache_kafka_are_imported_whole_and_stay_as_they_are() {
 }
 
 #[test]
-fn a_partition_whose_folder_was_not_given_is_named_and_never_served_as_empty() {
+fn partition_missing_from_import_is_reported_and_not_served_empty() {
     let kafkas = tempfile::tempdir().expect("a temporary directory");
     unpack("kafka-dirs/stopped", kafkas.path());
     let mut told = String::new();
@@ -181,14 +184,14 @@ fn a_partition_whose_folder_was_not_given_is_named_and_never_served_as_empty() {
             let is_here = kafkas.path().join(format!("disk-1/{topic}-{partition}")).exists();
             let asked = consumer.fetch_watermarks(topic, partition, Duration::from_secs(3));
             assert_eq!(asked.is_ok_and(|(_, end)| end > 0), is_here, "{topic}-{partition}");
-            assert!(is_here || told.contains(&format!("{topic}: no folder has")), "{told}");
+            assert!(is_here || told.contains(&format!("{topic}: partitions ")), "{told}");
         }
         broker.restart();
     }
 }
 
 #[test]
-fn a_running_cluster_is_copied_whole() {
+fn running_cluster_is_mirrored_completely() {
     let source = open(|data| unpack("format-1/stopped", data));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let broker = open(|data| {
@@ -201,7 +204,7 @@ fn a_running_cluster_is_copied_whole() {
 }
 
 #[test]
-fn a_copy_stays_as_it_is_when_its_source_has_lost_records() {
+fn mirror_keeps_its_copy_when_the_source_has_lost_records() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut source = open(|data| unpack("format-1/stopped", data));
     let mut earlier = BTreeMap::new();
@@ -251,7 +254,7 @@ fn a_copy_stays_as_it_is_when_its_source_has_lost_records() {
     end().expect("copied anew");
 }
 
-/// Reads everything, twice: also after a crash.
+/// Asserts that all data of the fixture is present, both before and after a crash.
 async fn all_is_there(mut broker: impl Served, name: &str, deleted: u32) {
     for _ in 0..2 {
         for partition in [0, 1] {
@@ -292,7 +295,8 @@ async fn all_is_there(mut broker: impl Served, name: &str, deleted: u32) {
     the_open_transaction_ends(&broker, name).await;
 }
 
-/// Its next owner fences the old one, and what waited behind it is read.
+/// Fences the producer of the open transaction, and asserts that the records after that transaction
+/// become visible.
 async fn the_open_transaction_ends(broker: &impl Served, name: &str) {
     let owner: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())

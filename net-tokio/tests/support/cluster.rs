@@ -1,4 +1,4 @@
-//! Broker processes that are one cluster over a folder.
+//! A cluster of broker processes that share a directory as their bucket.
 
 use std::net::TcpListener;
 use std::process::Stdio;
@@ -17,22 +17,22 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout};
 
-/// A topic that is there from the start, with a partition for each member.
+/// The topic that is created at startup, with one partition per broker.
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const PARTITIONS: i32 = 3;
 
-/// Much longer than anything takes here.
+/// A timeout that is far longer than any operation here takes.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Crowd {
     folder: TempDir,
     ports: Vec<u16>,
-    /// By id, from 1 on.
+    /// The broker processes, indexed by node id minus 1.
     pub members: Vec<Option<Child>>,
 }
 
 impl Crowd {
-    /// Three members, and a topic.
+    /// Starts three brokers and creates the topic.
     pub(crate) async fn start() -> Self {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let ports = free.iter().map(|one| one.local_addr().expect("it is bound").port());
@@ -60,7 +60,7 @@ impl Crowd {
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// Starts a member, and waits until it serves.
+    /// Starts a broker and waits until it is ready.
     pub(crate) async fn begin(&mut self, id: usize) {
         let folder = self.folder.path().display();
         let mut member = Command::new(env!("CARGO_BIN_EXE_verdict"))
@@ -76,7 +76,7 @@ impl Crowd {
         let mut lines = BufReader::new(stdout).lines();
         let line = timeout(PATIENCE, lines.next_line()).await.expect("it serves in time");
         let line = line.expect("text").expect("it serves");
-        assert!(line.ends_with(&format!("as member {id}")), "{line}");
+        assert!(line.ends_with(&format!("(broker {id})")), "{line}");
         self.members[id - 1] = Some(member);
     }
 
@@ -87,19 +87,20 @@ impl Crowd {
         member
     }
 
-    /// SIGKILL.
+    /// Kills a broker with SIGKILL.
     pub(crate) fn kill(&mut self, id: usize) {
         drop(self.signal(id, Signal::KILL));
     }
 
-    /// SIGTERM, and waits for a clean end.
+    /// Sends SIGTERM to a broker and waits for a clean exit.
     pub(crate) async fn stop(&mut self, id: usize) {
         let mut member = self.signal(id, Signal::TERM);
         let status = timeout(PATIENCE, member.wait()).await.expect("it ends in time");
         assert!(status.expect("known").success());
     }
 
-    /// What a consumer of committed records is shown of each partition, from its start to its end.
+    /// Consumes every partition from beginning to end with `read_committed`, and returns the
+    /// values.
     pub(crate) fn read(&self) -> Vec<Vec<String>> {
         let consumer: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", self.bootstrap())

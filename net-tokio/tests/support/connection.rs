@@ -1,4 +1,4 @@
-//! Connections of a test to a broker, plain and encrypted.
+//! Plaintext and TLS connections from a test to a broker.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -11,12 +11,12 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-/// A file of `tests/stores`, which `make.sh` there makes.
+/// Returns the path of a file in `tests/stores`, which `make.sh` in that directory generates.
 pub(crate) fn store(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores").join(name)
 }
 
-/// A port that nobody listens on.
+/// Returns a port that is currently free.
 pub(crate) fn free_port() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("its address").port()
@@ -30,8 +30,8 @@ pub(crate) fn plain(address: &str) -> TcpStream {
 
 pub(crate) type Encrypted = StreamOwned<ClientConnection, TcpStream>;
 
-/// An encrypted connection to who has a certificate of the CA there; with one of its own, if given. What
-/// the broker thinks of that shows in the first answer.
+/// Opens a TLS connection that trusts the test CA, with the client certificate `own` if given. If
+/// the broker rejects that certificate, the error appears only when the first response is read.
 pub(crate) fn encrypted(address: &str, own: Option<&str>) -> io::Result<Encrypted> {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(store("ca.pem")).expect("a certificate");
@@ -60,7 +60,7 @@ pub(crate) fn encrypted(address: &str, own: Option<&str>) -> io::Result<Encrypte
     Ok(StreamOwned::new(connection, stream))
 }
 
-/// The next frame, without its length.
+/// Reads the next frame and returns it without its length prefix.
 pub(crate) fn frame(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
@@ -69,7 +69,7 @@ pub(crate) fn frame(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// Sends a frame, and takes the one that answers.
+/// Sends a request frame and returns the response frame.
 pub(crate) fn ask(stream: &mut (impl Read + Write), request: &[u8]) -> io::Result<Vec<u8>> {
     stream.write_all(request)?;
     frame(stream)

@@ -1,4 +1,4 @@
-//! What a read_committed consumer is shown.
+//! Helpers that read a topic with `read_committed`.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-/// Polls of a fifth of a second, after which a test gives up.
+/// The number of attempts after which a test gives up. One poll takes up to 200 ms.
 const POLLS_MAX: usize = 100;
 
-/// The values in partition 0, up to the last stable offset.
+/// Returns the values in partition 0, up to the last stable offset.
 pub(crate) fn committed(bootstrap: &str, topic: &str) -> Vec<String> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
@@ -38,7 +38,7 @@ pub(crate) fn committed(bootstrap: &str, topic: &str) -> Vec<String> {
     panic!("{topic} was not read to its end in time, only {values:?}");
 }
 
-/// Returns when these are there.
+/// Waits until the committed values equal `expected`.
 pub(crate) fn until_committed(bootstrap: &str, topic: &str, expected: &[&str]) {
     let mut found = Vec::new();
     for _ in 0..POLLS_MAX {

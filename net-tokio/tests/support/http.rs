@@ -1,18 +1,18 @@
-//! A broker with an HTTP port, and what it answers there.
+//! A test broker with an HTTP endpoint, and a minimal HTTP client.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 use verdict_net_tokio::test_broker::TestBroker;
 
-/// An answer.
+/// An HTTP response.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
 }
 
-/// A broker, and the address of its HTTP port.
+/// Starts a broker, and returns it with the address of its HTTP endpoint.
 pub(crate) fn broker() -> (TestBroker, String) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let address = listener.local_addr().expect("it has one").to_string();
@@ -20,7 +20,7 @@ pub(crate) fn broker() -> (TestBroker, String) {
     (TestBroker::start_with(&[("verdict.http.listen", &address)]), address)
 }
 
-/// Asks for a path.
+/// Sends a GET request.
 pub(crate) fn get(address: &str, path: &str) -> Answer {
     let mut stream = TcpStream::connect(address).expect("it listens");
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");

@@ -1,4 +1,4 @@
-//! A broker that is there already, of whatever make, and the commands that kill it and start it.
+//! An existing Kafka-compatible broker, and the shell commands that kill and start it.
 
 use std::io;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -9,31 +9,33 @@ use verdict_transport::entropy::entropy;
 
 use super::PARTITIONS;
 
-/// How long a command may take.
+/// The timeout of a shell command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
-/// How often is looked whether it has ended.
+/// The interval at which a running command is polled for its exit.
 const COMMAND_PAUSE: Duration = Duration::from_millis(20);
 
-/// A broker that is there already.
+/// A broker that the torture test does not start itself.
 #[derive(Clone, Debug)]
 pub struct There {
-    /// Its `HOST:PORT`. Only if there are several, with commas between them, clients ask who leads.
+    /// The `HOST:PORT` of the broker, or a comma-separated list. Clients discover leaders only if
+    /// there are several addresses.
     pub address: String,
-    /// How it dies; `None` for one that lives.
+    /// The commands that kill and start the broker, or `None` to leave it running.
     pub deaths: Option<Deaths>,
 }
 
-/// Commands for the shell, each of which ends when it is done.
+/// Shell commands that kill and start a server. Each must exit when it has done so.
 #[derive(Clone, Debug)]
 pub struct Deaths {
     /// Kills the broker.
     pub kill: String,
-    /// Starts it again on the same data and address.
+    /// Starts the broker again with the same data and address.
     pub start: String,
 }
 
 impl There {
-    /// A topic of its own: what others wrote, or an earlier run, is not to be judged.
+    /// Returns a target with a random topic name, so that records of other clients or earlier runs
+    /// are not checked.
     pub(super) fn target(&self) -> io::Result<Target> {
         let topic = format!("torture-{:08x}", entropy()? as u32);
         Ok(Target { address: self.address.clone(), topic, partitions: PARTITIONS })
@@ -46,7 +48,8 @@ impl There {
     }
 }
 
-/// Runs a command to its end. What it prints goes to stderr: stdout has the result.
+/// Runs a shell command and waits for it to exit. Its stdout is redirected to stderr, because
+/// stdout is reserved for the test result.
 pub(super) async fn command(text: &str) -> io::Result<()> {
     let mut child =
         Command::new("sh").args(["-c", text]).stdin(Stdio::null()).stdout(io::stderr()).spawn()?;
@@ -62,7 +65,8 @@ pub(super) async fn command(text: &str) -> io::Result<()> {
             child.kill()?;
             child.wait()?;
             Err(io::Error::other(format!(
-                "`{text}` does not end; a broker that stays in the foreground needs an `&`"
+                "`{text}` timed out; append `&` if the command runs a broker in the \
+                     foreground"
             )))
         }
     }
@@ -82,9 +86,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_command_that_fails_is_named() {
+    async fn failed_command_is_named_in_the_error() {
         assert!(command("true").await.is_ok());
-        let error = command("exit 3").await.expect_err("it says so").to_string();
+        let error = command("exit 3").await.expect_err("the command fails").to_string();
         assert!(error.contains("`exit 3` failed"), "{error}");
     }
 }

@@ -1,9 +1,10 @@
-//! `verdict torture`: a broker process is killed again and again under transactional load.
+//! `verdict torture`: repeatedly kills a broker process under a transactional workload.
 //!
-//! The broker is a child process of this very program on a data directory of its own ([`managed_broker`]), or any
-//! broker that is there already, with a command that kills it and one that starts it ([`external_broker`]). It
-//! dies at a moment that differs from round to round. At the end it is started once more, the log is
-//! read back, and the simulator's oracles have the word. A cluster has more ways to die ([`cluster`]).
+//! The broker is either a child process of this program with a temporary data directory
+//! ([`managed_broker`]), or an existing broker with shell commands that kill and start it
+//! ([`external_broker`]). Its uptime varies from round to round. After the last restart, the log is
+//! read back and the simulator's oracles check the history. Clusters are subjected to more kinds of
+//! faults ([`cluster`]).
 
 pub mod cluster;
 mod external_broker;
@@ -25,56 +26,57 @@ use verdict_judge::history::Event;
 pub use self::external_broker::{Deaths, There};
 use self::managed_broker::Own;
 
-/// Partitions of the topic under load.
+/// The number of partitions of the workload's topic.
 const PARTITIONS: u16 = 3;
-/// Shortest life of the broker, in ms.
+/// The minimum uptime of the broker between two kills, in milliseconds.
 const SHORTEST_LIFE_MS: u64 = 20;
 
-/// What to do.
+/// The configuration of a torture run.
 #[derive(Clone, Debug)]
 pub struct Torture {
-    /// The `verdict` program.
+    /// The path of the `verdict` binary.
     pub program: PathBuf,
-    /// How often the broker is killed.
+    /// The number of times that the broker is killed.
     pub rounds: u32,
-    /// How many producers run, of the kinds of `workload::kind` in turn.
+    /// The number of producers. They are assigned the kinds of `workload::kind` round-robin.
     pub producers: u16,
-    /// Longest life of the broker between two kills, in ms.
+    /// The maximum uptime of the broker between two kills, in milliseconds.
     pub life_ms: u64,
-    /// Settings of the broker, `key=value`.
+    /// Broker properties as `key=value`.
     pub settings: Vec<String>,
 }
 
-/// Why torture ends without a summary.
+/// The reason why a torture run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TortureError {
-    /// The broker process could not be run.
-    #[error("cannot run the broker: {0}")]
+    /// A broker process could not be started or controlled, or a cluster did not recover from a
+    /// fault.
+    #[error("failed to run the broker: {0}")]
     Process(#[from] io::Error),
-    /// What clients were promised could not be read back, or is not so.
+    /// The log could not be read back, or the oracles found a violation.
     #[error("{0}")]
     Run(#[from] RunError),
-    /// A client's task ended by a panic.
-    #[error("a client failed: {0}")]
+    /// A client task panicked.
+    #[error("a client task failed: {0}")]
     Producer(#[from] tokio::task::JoinError),
 }
 
 impl TortureError {
-    /// Whether the broker broke its word, as opposed to something being in the way of the test.
+    /// Returns whether the broker violated a guarantee, as opposed to the test failing to run.
     #[must_use]
     pub fn is_violation(&self) -> bool {
         matches!(self, Self::Run(RunError::Violated(_)))
     }
 }
 
-/// The broker under load.
+/// The broker under test.
 enum Broker<'a> {
     Own(Own<'a>),
     There(&'a There),
 }
 
 impl Broker<'_> {
-    /// It dies and comes back; one that nobody may kill lives on.
+    /// Kills and restarts the broker. Does nothing for an external broker without kill commands.
     async fn die_and_return(&mut self) -> io::Result<()> {
         match self {
             Self::Own(own) => own.die_and_return(),
@@ -83,7 +85,7 @@ impl Broker<'_> {
     }
 }
 
-/// Producers and a reader at work.
+/// The running producers and consumer.
 struct Load {
     stop: watch::Sender<bool>,
     clients: JoinSet<()>,
@@ -111,19 +113,20 @@ impl Load {
     }
 }
 
-/// Runs it.
+/// Runs the torture test against a managed broker.
 ///
 /// # Errors
-/// The rules that were broken, or what was in the way.
+/// Returns the violations that the oracles found, or the error that prevented the test from
+/// running.
 pub async fn run(torture: &Torture) -> Result<Summary, TortureError> {
     run_recorded(torture, None, &Recorder::default()).await
 }
 
-/// Runs it into a history that the caller keeps. A broker that is there already is taken for one of its
-/// own, if there is such; then `program` and `settings` have no meaning.
+/// Runs the torture test and records the history in `recorder`. If an external broker is given, it
+/// is tested instead of a managed one, and `program` and `settings` are ignored.
 ///
 /// # Errors
-/// As [`run`].
+/// See [`run`].
 pub async fn run_recorded(
     torture: &Torture,
     there: Option<&There>,
@@ -131,7 +134,8 @@ pub async fn run_recorded(
 ) -> Result<Summary, TortureError> {
     let (mut broker, target) = match there {
         Some(there) => {
-            // Nobody knows how it reads.
+            // An external broker may determine the offsets of a Fetch response before it reads the
+            // records.
             recorder.note(0, Event::BoundsFirst);
             (Broker::There(there), there.target()?)
         }
@@ -143,7 +147,8 @@ pub async fn run_recorded(
     };
     let load = Load::start(&target, recorder, torture.producers).await?;
     for round in 0..torture.rounds {
-        // Most lives count from when it serves; one in four may end while it recovers.
+        // Uptime normally counts from readiness. In every fourth round it counts from the start, so
+        // that the kill may interrupt recovery.
         if round % 4 != 3 {
             workload::until_it_serves(&target).await?;
         }
@@ -160,8 +165,8 @@ pub async fn run_recorded(
     Ok(summary)
 }
 
-/// Lives spread over the whole range without a pattern that the load could keep step with: the
-/// golden ratio's multiples fill an interval evenly.
+/// Returns the uptime for a round. Multiples of the golden ratio cover the range evenly and have no
+/// period that could align with the workload.
 fn life(round: u32, longest_ms: u64) -> Duration {
     let spread = round.wrapping_mul(2_654_435_769) >> 16;
     let range_ms = longest_ms.saturating_sub(SHORTEST_LIFE_MS);

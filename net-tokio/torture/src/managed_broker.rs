@@ -1,4 +1,4 @@
-//! A broker of torture's own: a child process on a data directory that goes with it.
+//! A broker that the torture test runs as a child process with a temporary data directory.
 
 use std::io;
 use std::net::TcpListener;
@@ -10,7 +10,7 @@ use verdict_client::workload::Target;
 
 use super::{PARTITIONS, Torture};
 
-/// A broker process, its address and its data.
+/// A broker process with its address and data directory.
 pub(super) struct Own<'a> {
     torture: &'a Torture,
     address: String,
@@ -18,7 +18,7 @@ pub(super) struct Own<'a> {
     data: TempDir,
 }
 
-/// A process; killed when dropped.
+/// A child process that is killed on drop.
 struct Process(Child);
 
 impl<'a> Own<'a> {
@@ -55,11 +55,11 @@ impl Process {
         command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().map(Self)
     }
 
-    /// Kills with SIGKILL. A broker that had ended by itself before is an error: it crashed, or
-    /// never ran.
+    /// Kills the process with SIGKILL. Returns an error if it has already exited, because then it
+    /// crashed or failed to start.
     fn kill(&mut self) -> io::Result<()> {
         if let Some(status) = self.0.try_wait()? {
-            return Err(io::Error::other(format!("the broker ended by itself: {status}")));
+            return Err(io::Error::other(format!("the broker exited unexpectedly ({status})")));
         }
         self.0.kill()?;
         self.0.wait().map(drop)
@@ -68,13 +68,15 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Killed and reaped already, mostly; then these are errors that say so.
-        self.0.kill().unwrap_or(());
-        self.0.wait().map(drop).unwrap_or(());
+        // These calls fail if the process has already been killed and reaped, which is the usual
+        // case.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
-/// A port that was free a moment ago. It stays the same over all restarts, as a broker's does.
+/// Returns a loopback address whose port was free at the time of the call. The broker keeps it
+/// across restarts.
 fn free_address() -> io::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     Ok(listener.local_addr()?.to_string())

@@ -1,4 +1,4 @@
-//! Bodies of requests and answers.
+//! Request and response bodies of the control API.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault_injection::Rig;
 
-/// How long a broker may take to serve again, beyond the time that it is to be down.
+/// The time that a broker may take to become ready again, in addition to its requested downtime.
 pub(super) const BACK_IN: Duration = Duration::from_secs(20);
 
-/// The longest that a client may wait for a fault.
+/// The upper limit of the `wait_ms` parameter.
 const WAIT_MAX_MS: u64 = 600_000;
 
-/// An answer.
+/// Builds a JSON response.
 pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response {
     match serde_json::to_vec(body) {
         Ok(body) => (status, [(CONTENT_TYPE, "application/json")], body).into_response(),
@@ -28,7 +28,7 @@ pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response {
     }
 }
 
-/// Why a request is not carried out.
+/// An error response, sent as `{"error": "..."}`.
 pub(super) struct Refusal {
     status: StatusCode,
     error: String,
@@ -55,7 +55,8 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// A body of JSON, whatever the request calls it; none is `{}`.
+/// An extractor that parses the body as JSON regardless of its content type. An empty body is
+/// treated as `{}`.
 pub(super) struct Body<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
@@ -68,7 +69,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     }
 }
 
-/// How the broker is.
+/// The response body of `GET /broker`.
 #[derive(Serialize)]
 pub(super) struct BrokerState {
     version: &'static str,
@@ -90,7 +91,7 @@ impl BrokerState {
     }
 }
 
-/// How long somebody waits for a fault to strike.
+/// The query of `GET /faults/{fault}`: how long to wait for the fault to fire.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Patience {
@@ -104,7 +105,7 @@ impl Patience {
     }
 }
 
-/// How long the broker is to be down.
+/// The request body of `POST /crash`: how long the broker stays down.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Down {
@@ -118,7 +119,7 @@ impl Down {
     }
 }
 
-/// How much time is to pass.
+/// The request body of `POST /advance`: how far to advance the clock.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Amount {

@@ -1,4 +1,5 @@
-//! What is judged: the broker by the simulator's oracles, and clients by what they left.
+//! `GET /history` and `GET /verdict`, which check the broker with the simulator's oracles and the
+//! application with the exactly-once check.
 
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
@@ -14,7 +15,7 @@ use super::bodies::{Refusal, json};
 use crate::exactly_once_check::{By, Reading, compare};
 use crate::fault_injection::OWN_CLIENT;
 
-/// Who finds that clients were not exactly-once.
+/// The value of the `oracle` field for violations found by the exactly-once check.
 const PAIRING: &str = "exactly-once";
 
 #[derive(Deserialize)]
@@ -60,13 +61,17 @@ pub(super) async fn verdict(
     Ok(json(StatusCode::OK, &Verdict { holds, summary, violations }))
 }
 
-/// What clients did not do exactly once, if somebody wants to know.
+/// Runs the exactly-once check if the query names input and output topics.
 async fn pairing(controlled: &Controlled, asked: Asked) -> Result<Vec<Violation>, Refusal> {
     let topics = |names: String| names.split(',').map(str::to_owned).collect::<Vec<_>>();
     let (from, to) = match (asked.from, asked.to) {
         (Some(from), Some(to)) => (topics(from), topics(to)),
         (None, None) if asked.by.is_none() => return Ok(Vec::new()),
-        _ => return Err(Refusal::bad("from and to go together")),
+        _ => {
+            return Err(Refusal::bad(
+                "the from and to parameters must be given together, and match requires both",
+            ));
+        }
     };
     let by: By = asked.by.as_deref().unwrap_or("key").parse().map_err(Refusal::bad)?;
     let mut reading =
@@ -82,6 +87,6 @@ async fn pairing(controlled: &Controlled, asked: Asked) -> Result<Vec<Violation>
 }
 
 fn unread(error: ClientError) -> Refusal {
-    let error = format_args!("what is there cannot be read: {error}").to_string();
+    let error = format_args!("failed to read the topics from the broker: {error}").to_string();
     Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error)
 }

@@ -1,4 +1,4 @@
-//! What happens, as it happens: server-sent events.
+//! `GET /events`, which streams the broker's events as server-sent events.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -19,13 +19,13 @@ use crate::fault_injection::{Happened, Rig};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wanted {
-    /// The number of the first event.
+    /// The number of the first event to return.
     #[serde(default)]
     from: u64,
-    /// Whether the answer ends with what has happened by now.
+    /// Whether to end the stream after the events that have already occurred.
     #[serde(default)]
     until_now: bool,
-    /// So many of the last ones, as a list.
+    /// If set, the response is a JSON array of this many most recent events instead of a stream.
     last: Option<u64>,
 }
 
@@ -61,11 +61,11 @@ fn latest(rig: &Rig, count: u64) -> Vec<Numbered> {
     (first..).zip(events).map(|(number, happened)| Numbered { number, happened }).collect()
 }
 
-/// How far somebody has been told.
+/// The position of one subscriber in the event log.
 struct Told {
     rig: Arc<Rig>,
     changes: watch::Receiver<()>,
-    /// The number of the first event that was not taken from the rig.
+    /// The number of the first event that has not been fetched from the fault injector.
     next: u64,
     waiting: VecDeque<Happened>,
     until_now: bool,

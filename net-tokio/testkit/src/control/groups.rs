@@ -1,4 +1,4 @@
-//! Members of groups, and how one is taken out.
+//! Endpoints that list and remove the members of a group.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -13,7 +13,7 @@ use crate::fault_injection::group_members;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Removed {
-    /// Who; all if nobody is named.
+    /// The id of the member to remove. If absent, all members are removed.
     member: Option<String>,
 }
 

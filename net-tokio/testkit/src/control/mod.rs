@@ -1,8 +1,8 @@
-//! A broker that a test commands over HTTP, from any language: [`crate::fault_injection`] with routes.
+//! The control API: an HTTP interface to [`crate::fault_injection`] for tests in any language.
 //!
-//! Whoever reaches the port can do all of it, so it is opened only for a broker that keeps nothing, and
-//! on this machine unless it is told otherwise. Pages of a browser are refused: a site that somebody
-//! looks at is not the test.
+//! The API has no authentication. It is therefore only available for an ephemeral broker, and
+//! listens on loopback unless configured otherwise. Requests with an `Origin` header are rejected,
+//! so that a web page cannot control the broker through the user's browser.
 
 mod bodies;
 mod check;
@@ -25,23 +25,23 @@ use tokio::net::TcpListener;
 use self::bodies::{Amount, Body, BrokerState, Down, Patience, Refusal, json};
 use crate::fault_injection::{Fault, JUMP_MAX, Rig};
 
-/// The interface, described for tools.
+/// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("openapi.json");
 
-/// Bytes of a reason.
+/// The maximum size of a plain-text error body that is converted to JSON.
 const REASON_BYTES_MAX: usize = 64 * 1024;
 
-/// What the handlers know.
+/// The state shared by all handlers.
 #[derive(Clone)]
 struct Controlled {
     rig: Arc<Rig>,
     broker: SocketAddr,
 }
 
-/// Serves whoever commands the broker, until it is dropped.
+/// Serves the control API until the future is dropped.
 ///
 /// # Errors
-/// Those of the listener.
+/// Returns an error if the listener fails.
 pub async fn serve(
     listener: TcpListener,
     rig: Arc<Rig>,
@@ -67,7 +67,7 @@ fn routes(controlled: Controlled) -> Router {
         .route("/history", get(check::history))
         .route("/verdict", get(check::verdict))
         .fallback(|| async {
-            Refusal::unknown("there is nothing here; /openapi.json says what there is")
+            Refusal::unknown("unknown path; see /openapi.json for the available endpoints")
         })
         .layer(middleware::from_fn(refuse_pages))
         .with_state(controlled)
@@ -75,13 +75,17 @@ fn routes(controlled: Controlled) -> Router {
 
 async fn refuse_pages(request: Request, next: Next) -> Response {
     if request.headers().contains_key(ORIGIN) {
-        return Refusal::new(StatusCode::FORBIDDEN, "pages of a browser may not command a broker")
-            .into_response();
+        return Refusal::new(
+            StatusCode::FORBIDDEN,
+            "browser requests (with an Origin header) are not allowed",
+        )
+        .into_response();
     }
     in_json(next.run(request).await).await
 }
 
-/// What is refused before it reaches a handler has its reason as plain text, or none.
+/// Converts an error response from axum, whose body is plain text or empty, to the API's JSON error
+/// format.
 async fn in_json(answer: Response) -> Response {
     let is_json = answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
     let status = answer.status();
@@ -135,7 +139,7 @@ async fn forget(
 }
 
 fn no_fault(number: u64) -> Refusal {
-    Refusal::unknown(format_args!("there is no fault {number}"))
+    Refusal::unknown(format_args!("fault {number} does not exist"))
 }
 
 async fn forget_all(State(controlled): State<Controlled>) -> StatusCode {
@@ -169,9 +173,13 @@ async fn serves_again(controlled: Controlled, down: Duration) -> Result<Response
     Err(match rig.held_at() {
         Some(at) => Refusal::new(
             StatusCode::CONFLICT,
-            format_args!("the broker is held at {at}, by a fault that was asked for: /continue"),
+            format_args!(
+                "the broker is held at {at} by an injected fault; POST /continue to resume it"
+            ),
         ),
-        None => Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the broker does not serve again"),
+        None => {
+            Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the broker did not become ready again")
+        }
     })
 }
 
@@ -180,7 +188,7 @@ async fn advance(
     Body(amount): Body<Amount>,
 ) -> Result<Response, Refusal> {
     if amount.time() > JUMP_MAX {
-        return Err(Refusal::bad("ten years are the most"));
+        return Err(Refusal::bad("cannot advance the clock by more than ten years"));
     }
     controlled.rig.advanced(amount.time()).await;
     Ok(broker(State(controlled)).await)

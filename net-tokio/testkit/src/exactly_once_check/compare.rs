@@ -1,4 +1,4 @@
-//! Compares what a program read with what it wrote.
+//! Compares the input records of a program with its output records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,42 +8,43 @@ use verdict_core::types::TopicPartition;
 use super::Offsets;
 use super::read::{Fate, Found};
 
-/// Records that are named in one sentence.
+/// The maximum number of mismatches that a summary lists.
 const NAMED_MAX: usize = 3;
 
-/// What is not exactly-once.
+/// A violation of exactly-once processing. The variants are ordered by severity, most severe first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mismatch {
-    /// More of the output than there is to make it of.
+    /// There are more output records than input records with this match key.
     Twice { name: String, expected: usize, found: usize, apart: Apart },
-    /// Made of a record that was aborted, or whose transaction is open.
+    /// The input record was aborted, or its transaction is still open.
     OfAborted { name: String },
-    /// Made of nothing.
+    /// The output record has no input record.
     OfNothing { name: String },
-    /// Made in a transaction that has not ended.
+    /// The output record is in a transaction that is still open.
     Unended { name: String },
-    /// Not made, or not often enough.
+    /// There are fewer output records than input records with this match key.
     Missing { name: String, expected: usize, found: usize },
-    /// Made and committed, and the group's offset says that it is still to do.
+    /// The output record is committed, but the group's committed offset has not passed the input
+    /// record.
     Behind { name: String, group: String },
-    /// A record lacks what it is to be told by.
+    /// A record has no match key.
     Nameless { partition: TopicPartition, offset: i64 },
 }
 
-/// How one record came to be several.
+/// The relation between the producers that wrote the copies of a duplicated record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Apart {
-    /// One producer, in one epoch.
+    /// The same producer id and epoch.
     SameProducer,
-    /// A producer in several epochs: in several transactions.
+    /// The same producer id in different epochs, and therefore in different transactions.
     SameIdOtherEpoch,
-    /// Several producers.
+    /// Different producer ids.
     OtherProducer,
-    /// Without idempotence.
+    /// A producer without idempotence.
     NoProducer,
 }
 
-/// What is wrong with the output, the worst first.
+/// Returns the mismatches between input and output, most severe first.
 pub(crate) fn compare(inputs: &[Found], outputs: &[Found]) -> Vec<Mismatch> {
     let committed = |found: &&Found| found.fate == Fate::Committed;
     let nameless = inputs.iter().chain(outputs).filter(committed).find(|one| one.name.is_none());
@@ -74,7 +75,8 @@ pub(crate) fn compare(inputs: &[Found], outputs: &[Found]) -> Vec<Mismatch> {
     mismatches
 }
 
-/// Records whose output is committed, and which a group would read again.
+/// Returns a mismatch for each input record that a group would read again although its output is
+/// committed.
 pub(crate) fn offsets_behind(
     inputs: &[Found],
     outputs: &[Found],
@@ -128,16 +130,16 @@ impl Apart {
 }
 
 impl Mismatch {
-    /// What it is, without whom it is about.
+    /// Returns the kind of mismatch, without the record that it concerns.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
-            Self::Twice { .. } => "twice",
-            Self::OfAborted { .. } => "of aborted",
-            Self::OfNothing { .. } => "of nothing",
-            Self::Unended { .. } => "unended",
+            Self::Twice { .. } => "duplicate",
+            Self::OfAborted { .. } => "aborted input",
+            Self::OfNothing { .. } => "no input",
+            Self::Unended { .. } => "open transaction",
             Self::Missing { .. } => "missing",
-            Self::Behind { .. } => "behind",
-            Self::Nameless { .. } => "nameless",
+            Self::Behind { .. } => "offset not committed",
+            Self::Nameless { .. } => "no match key",
         }
     }
 }
@@ -145,29 +147,34 @@ impl Mismatch {
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let times = |count: &usize| match count {
-            0 => "never".to_owned(),
             1 => "once".to_owned(),
             2 => "twice".to_owned(),
             more => format!("{more} times"),
         };
         match self {
             Self::Twice { name, expected: 1, found, .. } => {
-                write!(f, "{} was done {}", quoted(name), times(found))
+                write!(f, "{} was processed {}", quoted(name), times(found))
             }
             Self::OfAborted { name } => {
-                write!(f, "{} was done, and what asked for it was never committed", quoted(name))
+                write!(
+                    f,
+                    "{} was processed, but its input record was never committed",
+                    quoted(name)
+                )
             }
             Self::OfNothing { name } => {
-                write!(f, "{} was done, and nobody asked for it", quoted(name))
+                write!(f, "{} is in the output but not in the input", quoted(name))
             }
             Self::Unended { name } => {
-                write!(f, "{} was done in a transaction that has not ended", quoted(name))
+                write!(f, "{} was processed in a transaction that is still open", quoted(name))
             }
-            Self::Missing { name, expected: 1, .. } => write!(f, "{} was never done", quoted(name)),
+            Self::Missing { name, expected: 1, .. } => {
+                write!(f, "{} was never processed", quoted(name))
+            }
             Self::Twice { name, expected, found, .. } | Self::Missing { name, expected, found } => {
                 write!(
                     f,
-                    "{} was done {}, and asked for {}",
+                    "{} was processed {} but appears {} in the input",
                     quoted(name),
                     times(found),
                     times(expected)
@@ -175,11 +182,16 @@ impl fmt::Display for Mismatch {
             }
             Self::Behind { name, group } => write!(
                 f,
-                "{} was done, and the offset of group {group} says that it is still to do",
+                "{} was processed, but group {group} has not committed its offset and would \
+                     read it again",
                 quoted(name)
             ),
             Self::Nameless { partition, offset } => {
-                write!(f, "the record at offset {offset} of {partition} has nothing to tell it by")
+                write!(
+                    f,
+                    "the record at offset {offset} of {partition} lacks the key, header or JSON \
+                     field used for matching"
+                )
             }
         }
     }
@@ -189,7 +201,7 @@ fn quoted(name: &str) -> String {
     if name.is_empty() { "a record".to_owned() } else { format!("`{name}`") }
 }
 
-/// Several of them in one sentence.
+/// Summarizes the mismatches in one sentence.
 pub(crate) fn summed_up(mismatches: &[Mismatch]) -> String {
     let named: Vec<String> = mismatches.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let more = mismatches.len().saturating_sub(NAMED_MAX);
@@ -211,32 +223,32 @@ mod tests {
     }
 
     #[test]
-    fn each_committed_record_has_one_of_its_name() {
+    fn each_committed_input_needs_exactly_one_committed_output() {
         let committed = |name, producer| found(name, Fate::Committed, producer, 0);
         let (a, b) = (committed("a", (1, 0)), committed("b", (1, 0)));
         let both = [a.clone(), b.clone()];
         assert_eq!(said(&both, &both), "");
-        assert_eq!(said(&both, &both[..1]), "`b` was never done");
-        assert_eq!(said(&both[..1], &both), "`b` was done, and nobody asked for it");
+        assert_eq!(said(&both, &both[..1]), "`b` was never processed");
+        assert_eq!(said(&both[..1], &both), "`b` is in the output but not in the input");
         let aborted = found("a", Fate::Aborted, (2, 0), 0);
         assert_eq!(
             said(&both, &[a.clone(), b.clone(), aborted.clone()]),
             "",
-            "an abort is no output"
+            "an aborted record does not count as output"
         );
         let open = found("b", Fate::Open, (2, 0), 0);
-        let expected = "`b` was done in a transaction that has not ended";
+        let expected = "`b` was processed in a transaction that is still open";
         assert_eq!(said(&both, &[a.clone(), open]), expected);
-        let expected = "`a` was done, and what asked for it was never committed";
+        let expected = "`a` was processed, but its input record was never committed";
         assert_eq!(said(&[aborted], &both[..1]), expected);
         let again = committed("a", (1, 1));
         let twice = compare(&both, &[a, b, again]);
-        assert_eq!(summed_up(&twice), "`a` was done twice");
+        assert_eq!(summed_up(&twice), "`a` was processed twice");
         assert!(matches!(&twice[..], [Mismatch::Twice { apart: Apart::SameIdOtherEpoch, .. }]));
     }
 
     #[test]
-    fn an_offset_that_lags_behind_its_output_is_found() {
+    fn committed_offset_lagging_behind_output_is_reported() {
         let inputs = [0, 1].map(|at| found(&at.to_string(), Fate::Committed, (1, 0), at));
         let offsets =
             |next| Offsets::from([("g".to_owned(), [(TopicPartition::new("t", 0), next)].into())]);
@@ -246,7 +258,7 @@ mod tests {
         assert_eq!(
             offsets_behind(&inputs, &[], &offsets(0)),
             [],
-            "it is neither done nor said to be"
+            "an uncommitted offset is correct when there is no output"
         );
     }
 }

@@ -1,20 +1,20 @@
-//! What a record is told by from others, on both sides.
+//! The match key, which links an output record to its input record.
 
 use std::str::FromStr;
 
 use verdict_core::batch::Record;
 
-/// What a record of the input and the one that is made of it have in common.
+/// The part of a record that an input record and its output record have in common.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum By {
-    /// Their key.
+    /// The record key.
     #[default]
     Key,
-    /// A header.
+    /// The value of the named header.
     Header(String),
-    /// A field of their value, which is JSON; dots lead into what is nested.
+    /// A field of the record value, which must be JSON. Dots separate the names of nested fields.
     Json(String),
-    /// Nothing: there are as many of them.
+    /// No key: only the numbers of records are compared.
     Count,
 }
 
@@ -27,15 +27,17 @@ impl FromStr for By {
             None if text == "count" => Ok(Self::Count),
             Some(("header", name)) if !name.is_empty() => Ok(Self::Header(name.to_owned())),
             Some(("json", path)) if !path.is_empty() => Ok(Self::Json(path.to_owned())),
-            _ => Err("it is key, header:NAME, json:FIELD or count".to_owned()),
+            _ => {
+                Err("invalid match key; expected key, header:NAME, json:FIELD or count".to_owned())
+            }
         }
     }
 }
 
 impl By {
-    /// What this record is told by; nothing if it lacks that.
+    /// Returns the match key of a record, or `None` if the record lacks it.
     pub(crate) fn of(&self, record: &Record) -> Option<String> {
-        // Numbers and the like are told apart, too.
+        // Escape invalid UTF-8 instead of replacing it, so that binary keys stay distinct.
         let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
             Ok(text) => text.to_owned(),
             Err(_) => bytes.escape_ascii().to_string(),
@@ -70,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_are_numbers_are_told_apart() {
+    fn binary_keys_stay_distinct() {
         let of = |number: u64| {
             let key = Some(Bytes::copy_from_slice(&number.to_be_bytes()));
             By::Key.of(&Record { offset_delta: 0, timestamp: 0, key, value: None, headers: vec![] })
@@ -79,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_told_by_key_header_or_field() {
+    fn match_key_is_extracted_from_key_header_or_json_field() {
         let header = RecordHeader { key: "id".into(), value: Some("h".into()) };
         let value = Bytes::from_static(br#"{"order":{"id":17},"lines":["a","b"]}"#);
         let record = Record {
@@ -98,7 +100,11 @@ mod tests {
             ("json:order.name", None),
             ("count", Some("")),
         ] {
-            assert_eq!(by.parse::<By>().expect("good").of(&record).as_deref(), expected, "{by}");
+            assert_eq!(
+                by.parse::<By>().expect("valid match key").of(&record).as_deref(),
+                expected,
+                "{by}"
+            );
         }
         for bad in ["", "keys", "header:", "json", "field:x"] {
             assert!(bad.parse::<By>().is_err(), "{bad}");

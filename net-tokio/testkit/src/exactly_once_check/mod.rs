@@ -1,7 +1,8 @@
-//! Whether a program was exactly-once: each committed record of its input has one in its output.
+//! Checks that a program processed its input exactly once: each committed input record must have
+//! one committed output record.
 //!
-//! Nothing here knows how the program works. What it read and wrote is read back ([`read`]), records
-//! are told apart by what [`By`] says, and the two sides are compared ([`compare()`]).
+//! The check treats the program as a black box. It reads the input and output topics ([`read`]),
+//! identifies each record by its match key ([`By`]), and compares the two sides ([`compare()`]).
 
 mod compare;
 mod match_key;
@@ -11,12 +12,12 @@ pub(crate) use self::compare::{Apart, Mismatch, compare, offsets_behind, summed_
 pub use self::match_key::By;
 pub(crate) use self::read::{Fate, Offsets, Reading};
 
-/// What a program reads, what it writes, and how a record of one side is known on the other.
+/// The input and output topics of a program, and how their records are matched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pairing {
-    /// The topics of its input.
+    /// The input topics.
     pub from: Vec<String>,
-    /// The topics of its output.
+    /// The output topics.
     pub to: Vec<String>,
     /// The record field that matches an output to its input.
     pub by: By,

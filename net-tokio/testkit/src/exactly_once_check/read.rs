@@ -1,4 +1,4 @@
-//! Reads topics to their ends, with what became of each record's transaction.
+//! Reads topics to the log end offset and determines the outcome of each record's transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,34 +13,34 @@ use verdict_core::wire::{Request, Response};
 
 use super::By;
 
-/// The last OffsetFetch that names topics.
+/// The last version of OffsetFetch that identifies topics by name.
 const OFFSET_FETCH_VERSION: i16 = 9;
 
-/// What became of a record.
+/// The outcome of a record's transaction. A non-transactional record counts as committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Committed,
     Aborted,
-    /// Its transaction has not ended.
+    /// The transaction has not ended.
     Open,
 }
 
-/// A record that was found.
+/// A record that was read from an input or output topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) partition: TopicPartition,
     pub(crate) offset: Offset,
-    /// What it is told by; nothing if it lacks that.
+    /// The match key, or `None` if the record lacks it.
     pub(crate) name: Option<String>,
     pub(crate) fate: Fate,
-    /// Its producer's id and epoch, -1 without one.
+    /// The producer id and epoch, or -1 for a non-idempotent producer.
     pub(crate) producer: (i64, i16),
 }
 
-/// Committed offsets of groups.
+/// Committed offsets by group and partition.
 pub(crate) type Offsets = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
 
-/// Reads as one client.
+/// A client that reads the records and committed offsets for the check.
 pub(crate) struct Reading {
     source: Source,
     address: String,
@@ -53,7 +53,7 @@ impl Reading {
         Ok(Self { source, address: address.to_owned(), client_id })
     }
 
-    /// All records of these topics. One that does not exist has none.
+    /// Reads all records of the given topics. A topic that does not exist is treated as empty.
     pub(crate) async fn records(
         &mut self,
         topics: &[String],
@@ -116,7 +116,7 @@ impl Reading {
         }
     }
 
-    /// The offsets that these groups have committed.
+    /// Fetches the committed offsets of the given groups.
     pub(crate) async fn offsets(
         &mut self,
         groups: &BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! A broker on a rig, inside a test.
+//! An in-process broker with fault injection, for Rust tests.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -9,16 +9,16 @@ use std::time::Duration;
 use super::{Fault, Known, Rig, SETTINGS, live};
 use crate::test_broker::{READY_TIMEOUT, on_thread, settings};
 
-/// A broker on `127.0.0.1` that does what a test says, and is gone when it is dropped. It keeps its data
-/// in memory.
+/// A broker on `127.0.0.1` into which a test can inject faults. It keeps its data in memory and
+/// stops when it is dropped.
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use verdict_testkit::fault_injection::{Fault, RigBroker};
+/// use verdict_testkit::fault_injection::{Fault, FaultyBroker};
 ///
-/// let broker = RigBroker::start();
-/// let lost = broker.fault(&Fault::at_answer("EndTxn", "drop"));
-/// // … a program that commits, on `broker.bootstrap()` …
+/// let broker = FaultyBroker::start();
+/// let lost = broker.fault(&Fault::at_response("EndTxn", "drop"));
+/// Run a program that commits a transaction on `broker.bootstrap()`.
 /// assert!(broker.wait_for(lost, Duration::from_secs(10)).struck);
 /// broker.advance(Duration::from_secs(900));
 /// ```
@@ -29,79 +29,83 @@ pub struct RigBroker {
 }
 
 impl RigBroker {
-    /// Starts a broker with the default settings.
+    /// Starts a broker with the default configuration.
     ///
     /// # Panics
-    /// When it cannot serve: a test has no use for the error.
+    /// Panics if the broker fails to start.
     #[must_use]
     pub fn start() -> Self {
         Self::start_with(&[])
     }
 
-    /// Starts a broker with these settings, Kafka's names and values.
+    /// Starts a broker with the given Kafka configuration properties.
     ///
     /// # Panics
-    /// When a setting is refused or it cannot serve.
+    /// Panics if a property is invalid or the broker fails to start.
     #[must_use]
     pub fn start_with(properties: &[(&str, &str)]) -> Self {
         let settings = settings(&[&SETTINGS, properties].concat());
         let rig = Arc::new(Rig::default());
         let (ready, is_ready) = mpsc::channel();
-        let lives =
-            live(settings, Arc::clone(&rig), move |address| ready.send(address).unwrap_or(()));
+        let lives = live(settings, Arc::clone(&rig), move |address| {
+            // This fails only if the test has stopped waiting.
+            let _ = ready.send(address);
+        });
         let thread = on_thread(lives);
-        let address = is_ready.recv_timeout(READY_TIMEOUT).expect("the broker serves in time");
+        let address =
+            is_ready.recv_timeout(READY_TIMEOUT).expect("the broker did not become ready");
         Self { rig, address, thread: Some(thread) }
     }
 
-    /// Where it listens, as clients want it.
+    /// Returns the address to use as `bootstrap.servers`.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         self.address.to_string()
     }
 
-    /// A fault as soon as it has struck, or as it is after this time.
+    /// Waits until the fault has fired or the timeout expires, and returns its status.
     ///
     /// # Panics
-    /// When there is no such fault.
+    /// Panics if the fault does not exist.
     #[must_use]
     pub fn wait_for(&self, fault: u64, patience: Duration) -> Known {
-        now(self.rig.struck(fault, patience)).expect("a fault of this broker")
+        now(self.rig.struck(fault, patience)).expect("the fault does not exist on this broker")
     }
 
-    /// The broker dies as if it had lost power; returns when it serves again.
+    /// Crashes the broker as in a power loss, and waits until it is ready again.
     ///
     /// # Panics
-    /// When it does not.
+    /// Panics if the broker does not become ready.
     pub fn crash(&self) {
         self.rig.crash(Duration::ZERO);
         self.serves_again();
     }
 
-    /// The broker stops cleanly; returns when it serves again.
+    /// Shuts the broker down cleanly, restarts it, and waits until it is ready.
     ///
     /// # Panics
-    /// When it does not.
+    /// Panics if the broker does not become ready.
     pub fn restart(&self) {
         self.rig.restart();
         self.serves_again();
     }
 
-    /// Time passes at once: transaction timeouts, sessions, retention.
+    /// Advances the broker's clocks immediately, which triggers transaction timeouts, session
+    /// timeouts and retention.
     pub fn advance(&self, time: Duration) {
         now(self.rig.advanced(time));
     }
 
     fn serves_again(&self) {
-        assert!(now(self.rig.serves(READY_TIMEOUT)), "the broker serves again");
+        assert!(now(self.rig.serves(READY_TIMEOUT)), "the broker did not become ready again");
     }
 
-    /// Adds a fault; its number.
+    /// Registers a fault and returns its number.
     ///
     /// # Panics
-    /// When it is none: a test knows its faults.
+    /// Panics if the fault is invalid.
     pub fn fault(&self, fault: &Fault) -> u64 {
-        self.rig.fault(fault).expect("a test knows its faults")
+        self.rig.fault(fault).expect("invalid fault")
     }
 }
 
@@ -117,16 +121,17 @@ impl Drop for RigBroker {
     fn drop(&mut self) {
         self.rig.stop();
         if let Some(thread) = self.thread.take() {
-            thread.join().unwrap_or(());
+            // A panic of the broker thread has already been printed, and `drop` must not panic.
+            let _ = thread.join();
         }
     }
 }
 
-/// Waits on a thread of its own, since the test may be in a runtime.
+/// Blocks on a future. Uses a separate thread, because the caller may already be inside a runtime.
 fn now<T: Send>(future: impl Future<Output = T> + Send) -> T {
     let wait = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        runtime.expect("a runtime can be made").block_on(future)
+        runtime.expect("failed to build a tokio runtime").block_on(future)
     };
-    std::thread::scope(|scope| scope.spawn(wait).join()).expect("waiting does not panic")
+    std::thread::scope(|scope| scope.spawn(wait).join()).expect("the waiting thread panicked")
 }

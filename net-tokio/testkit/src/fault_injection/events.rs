@@ -1,4 +1,4 @@
-//! What happened to a broker on a rig, in order.
+//! The event log of a broker under fault injection.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,71 +8,71 @@ use tokio::time::Instant;
 
 use super::message::Message;
 
-/// Events that are kept; the oldest go.
+/// The maximum number of retained events. The oldest are discarded first.
 const KEPT_MAX: usize = 500_000;
 
-/// Something that happened, and when.
+/// An event with its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Happened {
-    /// Microseconds since the rig was set up.
+    /// Microseconds since the fault injector was created.
     pub at_us: u64,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// What can happen.
+/// An event that the fault injector observed or caused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Event {
-    /// A request came.
+    /// A request arrived.
     Request(Passed),
-    /// A request was answered, or its answer was lost.
+    /// A response was sent or dropped.
     Response {
         /// The request.
         #[serde(flatten)]
         request: Passed,
-        /// The error in the answer, by Kafka's name.
+        /// The Kafka name of the response's error code, if any.
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<String>,
-        /// How much later than it could have been it went, if that is much.
+        /// The injected delay in milliseconds, or 0 if it was negligible.
         #[serde(skip_serializing_if = "is_nothing")]
         late_ms: u64,
-        /// Whether the client was not told.
+        /// Whether the response was dropped before it reached the client.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         lost: bool,
     },
-    /// A fault struck.
+    /// A fault fired.
     Fault {
-        /// Its number.
+        /// The number of the fault.
         fault: u64,
     },
-    /// The broker is held at a point, or a message is.
+    /// A `hold` fault blocked the broker or a message.
     Held {
-        /// The name of the point, of the file operation, or of the API.
+        /// The name of the coverage mark, file operation or API.
         at: &'static str,
     },
-    /// What was held goes on.
+    /// The held broker or messages were resumed.
     Continued,
-    /// The broker died.
+    /// The broker crashed.
     Crashed,
-    /// It serves.
+    /// The broker became ready.
     Ready,
-    /// A partition of clients' records is as far as this.
+    /// The offsets of a partition of a non-internal topic changed.
     Offsets {
         /// The topic.
         topic: String,
-        /// Its number.
+        /// The partition index.
         partition: i32,
-        /// Up to where read_committed may read.
+        /// The last stable offset.
         last_stable: i64,
-        /// The offset behind the last record.
+        /// The log end offset.
         end: i64,
     },
-    /// Its clocks were moved.
+    /// The broker's clocks were advanced.
     Advanced {
-        /// By so much.
+        /// The amount in milliseconds.
         ms: u64,
     },
 }
@@ -81,28 +81,28 @@ const fn is_nothing(ms: &u64) -> bool {
     *ms == 0
 }
 
-/// A request that passed.
+/// The description of a request in an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Passed {
     /// The `client.id`.
     pub client: Arc<str>,
-    /// Which connection.
+    /// The connection id.
     pub connection: u64,
-    /// The API's name.
+    /// The name of the API.
     pub api: &'static str,
-    /// The how manyth of this API and client it is, from 1 on.
+    /// The position of the request among those with the same API and client, starting at 1.
     pub nth: u64,
-    /// The `transactional.id`, if it says one.
+    /// The `transactional.id`, if the request has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The group, if it says one.
+    /// The group id, if the request has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
 }
 
 pub(super) struct Events {
     start: Instant,
-    /// The number of the oldest that is kept.
+    /// The number of the oldest retained event.
     first: u64,
     kept: VecDeque<Happened>,
     counts: BTreeMap<(&'static str, Arc<str>), u64>,
@@ -130,7 +130,7 @@ impl Events {
         self.kept.push_back(Happened { at_us: self.now_us(), event });
     }
 
-    /// A request came.
+    /// Records the arrival of a request and returns its description.
     pub(super) fn request(&mut self, connection: u64, message: &Message) -> Passed {
         let count = self.counts.entry((message.api, Arc::clone(&message.client))).or_default();
         *count += 1;
@@ -154,7 +154,7 @@ impl Events {
 }
 
 impl Passed {
-    /// As faults look at it.
+    /// Returns the attributes that fault triggers match on.
     pub(super) fn message(&self) -> Message {
         let Self { client, api, id, group, .. } = self;
         Message { api, client: Arc::clone(client), id: id.clone(), group: group.clone() }

@@ -1,4 +1,5 @@
-//! The disk of a broker on a rig: in memory, it can fail, stand still, and lose what was not synced.
+//! The in-memory disk of a broker under fault injection. It can fail, stall, and lose unsynced
+//! data.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use super::Rig;
 use super::hooks::DECIDED;
 use super::parse::Act;
 
-/// The way to the disk, in one life of the broker.
+/// The file system that the broker uses from one start until it stops or crashes.
 pub(super) struct RigFiles {
     pub(super) files: MemoryFiles,
     pub(super) rig: Arc<Rig>,
@@ -22,7 +23,8 @@ impl Files for RigFiles {
         self.files.perform(op)
     }
 
-    /// What changes something goes through a lane, where it may wait.
+    /// Reports a latency for mutating operations, so that they run on an I/O queue, where they may
+    /// block.
     fn latency(&self, op: &FileOp) -> Option<Duration> {
         changes(op).then_some(Duration::ZERO)
     }
@@ -33,7 +35,8 @@ const fn changes(op: &FileOp) -> bool {
 }
 
 impl Rig {
-    /// A file operation is about to be performed, on a thread that may wait.
+    /// Applies the faults for a file operation before it is performed. May block the calling
+    /// thread.
     fn file(&self, op: &FileOp) -> Result<(), FileError> {
         let (acts, releases) = self.strike(|place| place.is_disk(op.name(), op.path()));
         for act in acts {

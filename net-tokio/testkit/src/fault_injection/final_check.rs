@@ -1,4 +1,5 @@
-//! Whether the broker has kept its word to the clients: what they saw, with what is there now.
+//! Completes the recorded history with a final read of all partitions, so that the oracles can
+//! compare the broker's responses with its logs.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,16 +13,18 @@ use verdict_judge::history::{Batch, BatchKind, ClientId, Event, Fetch, History, 
 use super::history::Recorder;
 use super::{OWN_CLIENT, Rig};
 
-/// Who reads at the end: the rig itself, and no client.
+/// The client id under which the final read appears in the history.
 const OBSERVER: ClientId = 0;
 
 impl Rig {
-    /// What clients asked and were told, and what their topics hold now. A topic that lost records by a
-    /// wish of somebody's, or by its age, is left out.
+    /// Returns the history of client requests and responses, followed by the current contents of
+    /// the partitions. Partitions that lost records to deletion, retention or compaction are
+    /// omitted.
     pub(crate) async fn history(&self, broker: SocketAddr) -> Result<History, ClientError> {
         let mut recorder = self.state().recorder.clone();
         if recorder.is_full() {
-            let why = "more was asked and answered than can be judged: a million events";
+            let why =
+                "the history is too long to check: it has reached the limit of one million events";
             return Err(ClientError::Protocol(why.to_owned()));
         }
         let mut source =
@@ -59,7 +62,8 @@ impl Rig {
     }
 }
 
-/// All of a partition in both isolations; nothing if records are gone.
+/// Reads a whole partition at both isolation levels. Returns `None` if records have been removed
+/// from it.
 async fn read(
     source: &mut Source,
     leader: i32,
@@ -116,7 +120,8 @@ async fn read(
     Ok(Some(fetches))
 }
 
-/// A batch in the judge's words; nothing if cleaning took some of it.
+/// Converts a batch to the oracles' representation. Returns `None` if compaction has removed some
+/// of its records.
 fn as_judged(
     batch: &verdict_core::batch::CheckedBatch,
     recorder: &Recorder,

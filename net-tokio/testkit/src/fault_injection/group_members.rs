@@ -1,4 +1,4 @@
-//! Who is in a group, and how a member is taken out: it learns of it with its next heartbeat.
+//! Lists and removes the members of a group. A removed member finds out with its next heartbeat.
 
 use std::net::SocketAddr;
 
@@ -15,27 +15,27 @@ const CONSUMER_GROUP_HEARTBEAT_VERSION: i16 = 0;
 const DESCRIBE_GROUPS_VERSION: i16 = 5;
 const LEAVE_GROUP_VERSION: i16 = 5;
 
-/// The epoch with which a member of a consumer group says that it leaves.
+/// The member epoch with which a member leaves a consumer group (KIP-848).
 const LEAVES: i32 = -1;
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Member {
-    /// Its id.
+    /// The member id.
     pub(crate) member: String,
-    /// Its `client.id`.
+    /// The member's `client.id`.
     pub(crate) client: String,
     #[serde(skip)]
     is_classic: bool,
 }
 
-/// The members of a group; none if there is no such group.
+/// Returns the members of a group. The list is empty if the group does not exist.
 pub(crate) async fn of(broker: SocketAddr, group: &str) -> Result<Vec<Member>, ClientError> {
     let mut client = Client::connect(&broker.to_string(), OWN_CLIENT).await?;
     members(&mut client, &name(group)).await
 }
 
-/// Takes out a member, or all; those who were.
+/// Removes the given member, or all members if `member` is `None`, and returns the removed members.
 pub(crate) async fn remove(
     broker: SocketAddr,
     group: &str,

@@ -1,9 +1,9 @@
-//! What clients asked and were told, as the simulator's oracles read it.
+//! Records client requests and responses as a history for the simulator's oracles.
 //!
-//! Records of users carry no numbers for the oracles, so each gets one here when it first comes: a batch
-//! that is sent again has the sequence it had. A client is believed to know what it was told; an answer
-//! that was lost leaves it in doubt. Records without a producer id cannot be told apart from their
-//! repetitions, and are left out.
+//! The oracles identify records by number, so the recorder numbers each record when it first
+//! arrives, and recognizes a retried batch by its sequence. A client is assumed to know the outcome
+//! of a request once the response is delivered; a dropped response leaves the outcome unknown.
+//! Records without a producer id are omitted, because their retries cannot be recognized.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use verdict_judge::history::{ClientId, Event, History, Outcome, Part, Txn};
 
 use super::events::Passed;
 
-/// Numbers for names, in the order in which they come.
+/// Assigns consecutive numbers to names in order of first use, starting at 1.
 #[derive(Clone, Debug)]
 pub(super) struct Numbers<T>(Vec<T>);
 
@@ -29,15 +29,15 @@ impl<T: PartialEq> Numbers<T> {
             self.0.push(name);
             self.0.len() - 1
         });
-        // Beyond so many clients or partitions the last ones count as one.
+        // All names beyond the range of `u16` share the last number.
         u16::try_from(at + 1).unwrap_or(u16::MAX)
     }
 }
 
-/// A record by its producer: partition, producer id, epoch, sequence.
+/// The identity of a record: partition, producer id, producer epoch and sequence.
 type Identity = (Part, i64, i16, i32);
 
-/// The transaction that a producer id has open.
+/// The open transaction of a producer id.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     txn: Txn,
@@ -45,7 +45,7 @@ struct Open {
     is_ending: bool,
 }
 
-/// Writes the history.
+/// Builds the history from intercepted requests and responses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Recorder {
     pub(super) history: History,
@@ -53,11 +53,11 @@ pub(super) struct Recorder {
     ids: Numbers<String>,
     /// Partitions, by topic and index.
     parts: Numbers<(String, i32)>,
-    /// Names of topics, which newer clients call by their ids.
+    /// Topic names by topic id, for request versions that carry only the id.
     names: BTreeMap<u128, String>,
     open: BTreeMap<i64, Open>,
     by_identity: BTreeMap<Identity, u64>,
-    /// Records of which an answer was lost.
+    /// The records whose Produce response was dropped.
     in_doubt: BTreeSet<u64>,
     /// Topics that were deleted.
     pub(super) deleted: BTreeSet<String>,
@@ -65,31 +65,32 @@ pub(super) struct Recorder {
     last_txn: Txn,
 }
 
-/// Events that are judged at most. With more of them nothing is judged: half a history accuses the innocent.
+/// The maximum length of a history. A history that reaches it is not checked, because a truncated
+/// history would produce false violations.
 const JUDGED_MAX: usize = 1_000_000;
 
 impl Recorder {
-    /// Whether there was more than can be judged.
+    /// Returns whether the history has reached its maximum length.
     pub(super) fn is_full(&self) -> bool {
         self.history.entries.len() >= JUDGED_MAX
     }
 
-    /// The number of a partition.
+    /// Returns the number of a partition, assigning one if necessary.
     pub(super) fn part(&mut self, topic: &str, partition: i32) -> Part {
         self.parts.of((topic.to_owned(), partition))
     }
 
-    /// All partitions that clients wrote to.
+    /// Returns all partitions that clients have written to.
     pub(super) fn parts(&self) -> Vec<(String, i32)> {
         self.parts.0.clone()
     }
 
-    /// The record at this place of a log, if a client is known to have sent it.
+    /// Returns the number of the `nth` record of a batch, if the recorder saw a client send it.
     pub(super) fn app(&self, part: Part, header: &BatchHeader, nth: i32) -> Option<u64> {
         self.by_identity.get(&identity(part, header, nth)).copied()
     }
 
-    /// A request is about to go to the broker.
+    /// Records a request that is about to be delivered to the broker.
     pub(super) fn asked(&mut self, now_us: u64, passed: &Passed, request: &Request) {
         if self.is_full() {
             return;
@@ -124,7 +125,8 @@ impl Recorder {
         }
     }
 
-    /// The broker answered; whether the client is told.
+    /// Records a response. The last argument is false if a fault keeps the response from reaching
+    /// the client.
     pub(super) fn answered(
         &mut self,
         now_us: u64,
@@ -257,7 +259,7 @@ impl Recorder {
 }
 
 fn identity(part: Part, header: &BatchHeader, nth: i32) -> Identity {
-    // Behind the highest sequence comes 0.
+    // Sequences wrap around to 0 after `i32::MAX`.
     let sequence = i64::from(header.base_sequence) + i64::from(nth);
     let sequence = sequence % (i64::from(i32::MAX) + 1);
     let sequence = i32::try_from(sequence).unwrap_or(-1);

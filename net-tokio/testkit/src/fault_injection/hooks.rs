@@ -1,4 +1,4 @@
-//! What the node tells a rig, and asks it.
+//! The fault injector's implementation of the server's hooks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use super::message::Message;
 use super::parse::{Act, Place};
 use super::{Event, OWN_CLIENT, Passed, Rig, mark_subscriber};
 
-/// Whether a topic is the broker's own.
+/// Returns whether a topic is internal to the broker.
 fn is_own(topic: &TopicName) -> bool {
     topic.is_internal() || topic.as_str() == METADATA_TOPIC
 }
 
-/// Who is held here is held before its markers; everybody else goes on. At all other points the disk
-/// stands still.
+/// The mark at which a transaction's outcome is durable. A `hold` here only delays the markers, and
+/// the broker keeps serving. A `hold` at any other mark blocks all disk writes.
 pub(super) const DECIDED: Mark = Mark::TxnPreparePersisted;
 
 impl Hooks for Rig {
@@ -132,8 +132,8 @@ impl ResponseHook for ResponseInterceptor {
 }
 
 impl Rig {
-    /// Everything stands still, unless it was let go on since the fault struck: the broker may be about
-    /// to end.
+    /// Holds the broker at the given point, unless it has been resumed since the fault fired, for
+    /// example because it is about to stop.
     pub(super) fn hold_at(&self, at: &'static str, releases: u64) {
         let mut state = self.state();
         if state.releases != releases {
@@ -145,7 +145,8 @@ impl Rig {
         self.wake();
     }
 
-    /// An occasion for faults: what is to be done, and how often things were let go on until now.
+    /// Fires the faults that are due at this occurrence of a trigger. Returns their actions and the
+    /// current resume count.
     pub(super) fn strike(&self, fits: impl Fn(&Place) -> bool) -> (Vec<Act>, u64) {
         let mut state = self.state();
         let striking = state.faults.strike(fits);
@@ -167,10 +168,10 @@ mod tests {
     use crate::fault_injection::Fault;
 
     #[test]
-    fn a_hold_that_struck_right_before_the_end_holds_up_nobody() {
+    fn hold_fired_just_before_shutdown_does_not_block_it() {
         for (ends, held) in [(false, Some(DECIDED.name())), (true, None)] {
             let rig = Rig::default();
-            rig.fault(&Fault::at_mark(DECIDED.name(), "hold")).expect("it is one");
+            rig.fault(&Fault::at_mark(DECIDED.name(), "hold")).expect("valid fault");
             let (acts, releases) = rig.strike(|place| *place == Place::Mark(DECIDED));
             assert_eq!(acts, [Act::Hold]);
             if ends {

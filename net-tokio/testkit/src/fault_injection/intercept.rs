@@ -1,4 +1,4 @@
-//! How requests and answers pass a rig.
+//! Intercepts requests and responses, and applies message faults to them.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::message::{Message, Way};
 use super::parse::Act;
 
 impl Rig {
-    /// A request came.
+    /// Records a request, applies its faults, and returns what the connection should do with it.
     pub(crate) async fn request(
         &self,
         connection: u64,
@@ -29,7 +29,8 @@ impl Rig {
         (passed, passing)
     }
 
-    /// It was answered.
+    /// Applies the faults for a response, records it, and returns what the connection should do
+    /// with it.
     pub(crate) async fn answer(
         &self,
         request: Passed,
@@ -71,7 +72,7 @@ impl Rig {
                 Act::Refuse(code) => passing = Disposition::Reject(code),
                 Act::Delay(time) => self.wait(time, || self.state().is_hurried).await,
                 Act::Hold => self.released_again(message.api, releases).await,
-                // The connection ends with the broker.
+                // Never return: the crash closes the connection.
                 Act::Crash(down) => {
                     self.crash(down);
                     std::future::pending::<()>().await;
@@ -83,7 +84,7 @@ impl Rig {
         passing
     }
 
-    /// Waits until things are let go on more often than this.
+    /// Holds a message until the resume count exceeds `releases`.
     async fn released_again(&self, at: &'static str, releases: u64) {
         self.state().events.add(Event::Held { at });
         self.wake();
@@ -104,8 +105,8 @@ impl Rig {
     }
 }
 
-/// What is held up for less is not late.
+/// The shortest delay that events report.
 const LATE_MS: u64 = 20;
 
-/// Longer than any test.
+/// A timeout that is longer than any test.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3_600);

@@ -1,6 +1,6 @@
-//! Hears which points the core passes, on the thread that drives it.
+//! A `tracing` subscriber that collects the coverage marks that the core reaches, per thread.
 //!
-//! Everything else that is traced goes on to who heard it before.
+//! All other spans and events are forwarded to the previous subscriber.
 
 use std::cell::RefCell;
 
@@ -14,12 +14,12 @@ thread_local! {
     static PASSED: RefCell<Vec<Mark>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The points since this was asked before, on this thread.
+/// Returns the marks reached on this thread since the last call.
 pub(super) fn take() -> Vec<Mark> {
     PASSED.take()
 }
 
-/// A subscriber that hears them, before the one that there is now.
+/// Creates a dispatcher that collects marks and wraps the current default subscriber.
 pub(super) fn ear() -> Dispatch {
     Dispatch::new(Ear(tracing::dispatcher::get_default(Clone::clone)))
 }

@@ -1,29 +1,29 @@
-//! What a fault can know of a request or an answer.
+//! The attributes of a request or response that fault triggers match on.
 
 use std::sync::Arc;
 
 use kacrab_protocol::KafkaString;
 use verdict_core::wire::{Request, RequestHeader, api_range};
 
-/// Where a message goes.
+/// The direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Way {
-    /// To the broker.
+    /// From the client to the broker.
     Request,
-    /// To the client.
+    /// From the broker to the client.
     Answer,
 }
 
-/// A request, or the answer to it.
+/// The attributes of a request, which also apply to its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Message {
-    /// The API's name.
+    /// The name of the API.
     pub(crate) api: &'static str,
     /// The `client.id`.
     pub(crate) client: Arc<str>,
-    /// The `transactional.id`, of requests that say it.
+    /// The `transactional.id`, if the request has one.
     pub(crate) id: Option<String>,
-    /// The group, of requests that say it.
+    /// The group id, if the request has one.
     pub(crate) group: Option<String>,
 }
 

@@ -1,11 +1,11 @@
-//! A broker on a rig: a test says what goes wrong, and when.
+//! Fault injection for a real broker: a test specifies what fails and when.
 //!
-//! Everything that a fault can strike passes here first: each request and each answer
-//! (`conn/rigged.rs`), each file operation ([`file_system`]), and each point that the core passes
-//! ([`mark_subscriber`]). The [`Rig`] outlives the broker's lives, which [`supervisor`] leads: its faults, clock,
-//! events and disk go on when the broker dies.
+//! The [`Rig`] sees every point at which a fault can fire: each request and response
+//! ([`intercept`]), each file operation ([`file_system`]), and each coverage mark that the core
+//! reaches ([`mark_subscriber`]). Its faults, clock offset, events and disk survive when the broker
+//! crashes and the [`supervisor`] restarts it.
 //!
-//! A broker without a rig pays one look at an empty `Option` for each message.
+//! For a broker without a fault injector, the overhead is one `Option` check per message.
 
 mod broker;
 mod events;
@@ -40,27 +40,27 @@ pub use self::state::Known;
 use self::state::State;
 pub use self::supervisor::live;
 
-/// The `client.id` of what the rig itself asks the broker; no fault strikes it.
+/// The `client.id` of the fault injector's own requests, which are exempt from faults.
 pub(crate) const OWN_CLIENT: &str = "verdict-rig";
 
-/// What goes wrong with a broker, and what has happened to it.
+/// Injects faults into a broker and records the broker's events.
 pub struct Rig {
     state: Mutex<State>,
-    /// Wakes lanes that are held.
+    /// Wakes the I/O threads that a `hold` fault has blocked.
     released: Condvar,
-    /// Changes with everything that somebody may wait for.
+    /// Notifies waiting tasks of any state change.
     changed: watch::Sender<()>,
     moved: watch::Sender<Moved>,
     ear: Dispatch,
     disk: MemoryDisk,
 }
 
-/// What comes after a life of the broker.
+/// The supervisor's next step after the broker has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
-    /// Another one, after this time.
+    /// Restart the broker after this delay.
     Life(Duration),
-    /// Nothing.
+    /// Do not restart the broker.
     End,
 }
 
@@ -78,10 +78,10 @@ impl Default for Rig {
 }
 
 impl Rig {
-    /// Adds a fault, or does it if it is for now; its number.
+    /// Registers a fault and returns its number. A fault without a trigger fires immediately.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the fault is invalid.
     pub fn fault(&self, fault: &Fault) -> Result<u64, BadFault> {
         let (place, after, act) = fault.read()?;
         let is_now = place == Place::Now;
@@ -92,25 +92,27 @@ impl Rig {
         Ok(number)
     }
 
-    /// All faults, in the order in which they were asked for.
+    /// Returns all faults in the order in which they were registered.
     #[must_use]
     pub fn faults(&self) -> Vec<Known> {
         self.state().faults.known()
     }
 
-    /// Forgets a fault that has not struck, or all of them; whether there was one.
+    /// Removes the given fault, or all faults if `number` is `None`. Returns whether any fault was
+    /// removed.
     pub fn forget(&self, number: Option<u64>) -> bool {
         self.state().faults.forget(number)
     }
 
-    /// A fault as soon as it has struck, or as it is after this time.
+    /// Waits until the fault has fired or the timeout expires, and returns its status. Returns
+    /// `None` if the fault does not exist.
     pub async fn struck(&self, number: u64, patience: Duration) -> Option<Known> {
         let find = || self.faults().into_iter().find(|known| known.fault == number);
         self.wait(patience, || find().is_none_or(|known| known.struck)).await;
         find()
     }
 
-    /// Lets everything go on that is held.
+    /// Resumes everything that a `hold` fault has blocked.
     pub fn go_on(&self) {
         let mut state = self.state();
         state.held = None;
@@ -118,32 +120,32 @@ impl Rig {
         state.events.add(Event::Continued);
         drop(state);
         self.wake();
-        // The node's owner sleeps until its clock moves.
+        // Wake the node driver, which sleeps until the clock offset changes.
         self.moved.send_modify(|_| {});
     }
 
-    /// The broker dies as if it had lost power, and is back after this time.
+    /// Crashes the broker as in a power loss, and restarts it after `down`.
     pub fn crash(&self, down: Duration) {
         self.end_life(Phase::Kill, Next::Life(down));
     }
 
-    /// The broker stops cleanly, and starts again.
+    /// Shuts the broker down cleanly and starts it again.
     pub fn restart(&self) {
         self.end_life(Phase::Stop, Next::Life(Duration::ZERO));
     }
 
-    /// The broker stops cleanly, for good.
+    /// Shuts the broker down cleanly without restarting it.
     pub fn stop(&self) {
         self.end_life(Phase::Stop, Next::End);
     }
 
-    /// The broker is gone at once, for good.
+    /// Kills the broker without restarting it.
     pub(crate) fn kill(&self) {
         self.end_life(Phase::Kill, Next::End);
     }
 
-    /// Ends all delays and pauses, and returns when the clients' connections are closed and the broker
-    /// has taken what came by them.
+    /// Cancels all faults, delays and pauses, then waits until all client connections are closed
+    /// and the broker has processed their requests.
     pub(crate) async fn all_left(&self, patience: Duration) {
         self.forget(None);
         self.state().is_hurried = true;
@@ -151,12 +153,12 @@ impl Rig {
         self.wait(patience, || self.state().connections == 0).await;
     }
 
-    /// Whether a file operation failed by a fault.
+    /// Returns whether a fault has made a file operation fail.
     pub(crate) fn has_failed_disk(&self) -> bool {
         self.state().has_failed_disk
     }
 
-    /// Time passes for the broker, at once: ten years at most.
+    /// Advances the broker's clocks immediately, by at most ten years.
     pub fn advance(&self, time: Duration) {
         let time = time.min(JUMP_MAX);
         self.moved.send_modify(|moved| moved.ahead = moved.ahead.saturating_add(time));
@@ -166,14 +168,15 @@ impl Rig {
         self.wake();
     }
 
-    /// As [`Rig::advance`], and returns when the broker has done what was due.
+    /// Like [`Rig::advance`], but waits until the broker has handled all timers that expired.
     pub async fn advanced(&self, time: Duration) {
         self.advance(time);
         let ahead = self.moved.borrow().ahead;
         self.wait(PATIENCE, || self.state().caught_up >= ahead).await;
     }
 
-    /// Returns when the broker serves, whatever life it is, or is held; whether it serves.
+    /// Waits until the broker is ready or held, or the timeout expires. Returns whether it is
+    /// ready.
     pub async fn serves(&self, patience: Duration) -> bool {
         let is_settled = || {
             let state = self.state();
@@ -183,31 +186,31 @@ impl Rig {
         self.state().serves
     }
 
-    /// What happened from the n-th event on, and the number of the next one.
+    /// Returns the events starting at number `from`, and the number of the next event.
     #[must_use]
     pub fn events(&self, from: u64) -> (Vec<Happened>, u64) {
         self.state().events.from(from)
     }
 
-    /// The point at which the broker is held, if it is.
+    /// Returns the point at which the broker is held, if any.
     #[must_use]
     pub fn held_at(&self) -> Option<&'static str> {
         self.state().held
     }
 
-    /// Whether it serves.
+    /// Returns whether the broker is ready to serve requests.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.state().serves
     }
 
-    /// How far its clocks are ahead.
+    /// Returns how far the broker's clocks have been advanced.
     #[must_use]
     pub fn ahead(&self) -> Duration {
         self.moved.borrow().ahead
     }
 
-    /// Returns when something has changed since this was called before.
+    /// Returns a receiver that is notified of every later state change.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
@@ -216,7 +219,7 @@ impl Rig {
         let mut changes = self.changes();
         let over = Instant::now() + patience;
         while !is_done() {
-            // The sender is ours.
+            // `changed` cannot fail, because `self` owns the sender.
             if timeout(over.saturating_duration_since(Instant::now()), changes.changed())
                 .await
                 .is_err()
@@ -235,7 +238,7 @@ impl Rig {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does what strikes the broker as a whole.
+    /// Applies an action that affects the whole broker, and ignores any other action.
     fn do_to_broker(&self, act: &Act) {
         match act {
             Act::Crash(down) => self.crash(*down),
@@ -259,21 +262,23 @@ impl Rig {
 
     fn end_life(&self, phase: Phase, next: Next) {
         let mut state = self.state();
-        // Who is down already comes back as it was to; who stops can still be killed.
+        // A broker that is already down keeps its planned restart. One that is shutting down can
+        // still be killed.
         if let Some(life) = state.life.clone().filter(|life| *life.borrow() < phase) {
             state.next = next;
             state.serves = false;
             if phase == Phase::Kill {
                 state.events.add(Event::Crashed);
             }
-            // First the broker, which must not learn that its disk is gone.
+            // Kill the broker before crashing the disk, so that it never sees the resulting I/O
+            // errors.
             life.send_replace(phase);
             if phase == Phase::Kill {
                 self.disk.crash(PowerLoss::LosesUnsynced);
             }
         }
         if next == Next::End {
-            // Who has not struck yet must not hold up the end.
+            // Faults that have not fired must not delay the shutdown.
             state.faults.forget(None);
             state.is_over = true;
             state.is_hurried = true;
@@ -285,12 +290,12 @@ impl Rig {
     }
 }
 
-/// The longest jump of a clock: whoever adds to it has room.
+/// The largest clock jump, chosen so that time arithmetic cannot overflow.
 pub(crate) const JUMP_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 
-/// How long a change of the clocks may take to have its effects.
+/// The time that the broker may take to handle expired timers after a clock jump.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Settings by which a test does not wait; those that it gives go over them.
+/// Default properties that make tests faster. The properties of a test override them.
 pub const SETTINGS: [(&str, &str); 2] =
     [("group.initial.rebalance.delay.ms", "0"), ("verdict.journal.bytes", "8388608")];

@@ -1,4 +1,4 @@
-//! The words of a fault, read: where it strikes, and what it does.
+//! Parses the trigger and the action of a fault.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,13 +13,13 @@ use super::JUMP_MAX;
 use super::fault::{At, BadFault};
 use super::message::{Message, Way};
 
-/// How long a broker is down after a crash that does not say it.
+/// The downtime after a `crash` action that specifies none.
 const DOWN: Duration = Duration::from_millis(50);
 
-/// Any API, or any file operation.
+/// The wildcard that matches any API or file operation.
 const ANY: &str = "*";
 
-/// Where a fault strikes.
+/// The condition on which a fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     Now,
@@ -49,7 +49,7 @@ impl Place {
         ];
         if named.iter().filter(|named| **named).count() > 1 {
             return Err(BadFault(
-                "a fault has one of request, response, mark, disk and ready".to_owned(),
+                "a fault can have only one of request, response, mark, disk and ready".to_owned(),
             ));
         }
         let of_message = at.client.is_some() || at.id.is_some() || at.group.is_some();
@@ -58,24 +58,28 @@ impl Place {
             message.into_iter().find_map(|(api, way)| Some((api.clone()?, way)))
         {
             if api != ANY && !APIS.iter().any(|known| known.name == api) {
-                return Err(BadFault(format!("no request is called `{api}`; `EndTxn` is one")));
+                return Err(BadFault(format!(
+                    "unknown API `{api}`; expected a name such as `EndTxn`"
+                )));
             }
             let (client, id, group) = (at.client.clone(), at.id.clone(), at.group.clone());
             return Ok(Self::Message { way, api, client, id, group });
         }
         if of_message {
-            return Err(BadFault("client, id and group narrow a request or a response".to_owned()));
+            return Err(BadFault(
+                "client, id and group require a request or response trigger".to_owned(),
+            ));
         }
         if let Some(op) = &at.disk {
             if op != ANY && !FileOp::NAMES.contains(&op.as_str()) {
                 return Err(BadFault(format!(
-                    "no file operation is called `{op}`; `WriteSync` is one"
+                    "unknown file operation `{op}`; expected a name such as `WriteSync`"
                 )));
             }
             return Ok(Self::Disk { op: op.clone(), path: at.path.clone().unwrap_or_default() });
         }
         if at.path.is_some() {
-            return Err(BadFault("path narrows a disk".to_owned()));
+            return Err(BadFault("path requires a disk trigger".to_owned()));
         }
         Ok(match &at.mark {
             Some(mark) => Self::Mark(known_mark(mark)?),
@@ -104,39 +108,40 @@ impl Place {
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Now => "at once",
+            Self::Now => "without a trigger",
             Self::Message { way: Way::Request, .. } => "to a request",
             Self::Message { way: Way::Answer, .. } => "to a response",
             Self::Mark(_) => "at a mark",
             Self::Disk { .. } => "to the disk",
-            Self::Ready => "when the broker serves",
+            Self::Ready => "when the broker becomes ready",
         })
     }
 }
 
 pub(super) fn known_mark(name: &str) -> Result<Mark, BadFault> {
-    let unknown =
-        || BadFault(format!("no mark is called `{name}`; `txn.prepare.persisted` is one"));
+    let unknown = || {
+        BadFault(format!("unknown mark `{name}`; expected a name such as `txn.prepare.persisted`"))
+    };
     Mark::from_name(name).ok_or_else(unknown)
 }
 
-/// What a fault does.
+/// The effect of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Act {
-    /// The message is lost, and its connection cut.
+    /// Drops the message and closes its connection.
     Drop,
-    /// The message is lost, and its connection says nothing more.
+    /// Drops the message and leaves the connection open without ever responding.
     Silence,
     Delay(Duration),
     Refuse(ErrorCode),
-    /// Until somebody says that it is to go on.
+    /// Blocks until the test resumes the broker.
     Hold,
     Crash(Duration),
     Pause(String, Duration),
     DiskIo,
     DiskNoSpace,
     Advance(Duration),
-    /// Of the wall clock alone.
+    /// Shifts only the wall clock, by this many milliseconds.
     Jump(i64),
 }
 
@@ -157,11 +162,16 @@ impl FromStr for Act {
     type Err = BadFault;
 
     fn from_str(text: &str) -> Result<Self, BadFault> {
-        let unknown = || BadFault(format!("`{text}` is nothing that can be done"));
+        let unknown = || {
+            BadFault(format!(
+                "invalid action `{text}`; expected drop, silence, delay MS, refuse CODE, hold, \
+             crash [MS], pause CLIENT MS, io, no-space, advance MS or jump MS"
+            ))
+        };
         let ms = |word: &str| {
             let time = word.parse().map(Duration::from_millis).map_err(|_| unknown())?;
             if time > JUMP_MAX {
-                Err(BadFault("ten years are the most".to_owned()))
+                Err(BadFault("a duration cannot exceed ten years".to_owned()))
             } else {
                 Ok(time)
             }
@@ -182,7 +192,7 @@ impl FromStr for Act {
                 Self::Jump(time.parse().map_err(|_| unknown())?)
             }
             ("refuse", name) => Self::Refuse(code(name)?),
-            // A client's id may have spaces.
+            // A client id may contain spaces.
             ("pause", rest) => {
                 let (client, time) = rest.rsplit_once(' ').ok_or_else(unknown)?;
                 Self::Pause(client.to_owned(), ms(time)?)
@@ -192,12 +202,14 @@ impl FromStr for Act {
     }
 }
 
-/// The highest error code that there may be.
+/// An upper bound on Kafka's error codes.
 const CODE_MAX: i16 = 200;
 
-/// An error code by Kafka's name.
+/// Looks up an error code by its Kafka name.
 fn code(name: &str) -> Result<ErrorCode, BadFault> {
     let mut codes = (-1..=CODE_MAX).filter(|code| *code != 0);
     let found = codes.find(|code| code_name(*code) == name).map(ErrorCode::from);
-    found.ok_or_else(|| BadFault(format!("no error is called `{name}`; `NOT_COORDINATOR` is one")))
+    found.ok_or_else(|| {
+        BadFault(format!("unknown error code `{name}`; expected a name such as `NOT_COORDINATOR`"))
+    })
 }

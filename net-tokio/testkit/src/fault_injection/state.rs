@@ -1,4 +1,4 @@
-//! What a rig keeps: its faults, and where the broker stands.
+//! The state of the fault injector: its faults and the status of the broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,27 +20,27 @@ pub(super) struct State {
     pub(super) faults: Faults,
     pub(super) events: Events,
     pub(super) recorder: Recorder,
-    /// Clients of which nothing passes until then.
+    /// The paused clients, each with the time until which its messages are held.
     pub(super) paused: BTreeMap<String, Instant>,
     /// The point at which the broker is held.
     pub(super) held: Option<&'static str>,
-    /// How often what was held went on.
+    /// The number of times that held work has been resumed.
     pub(super) releases: u64,
-    /// Ends the broker's life; none while it is down.
+    /// The channel that stops or kills the running broker, or `None` while the broker is down.
     pub(super) life: Option<watch::Sender<Phase>>,
     pub(super) next: Next,
-    /// Whether there is to be no other life.
+    /// Whether the broker must not be restarted.
     pub(super) is_over: bool,
-    /// Whether everything that is held up goes on at once.
+    /// Whether delays and pauses end immediately.
     pub(super) is_hurried: bool,
-    /// Whether a file operation failed by a fault.
+    /// Whether a fault has made a file operation fail.
     pub(super) has_failed_disk: bool,
-    /// Connections of clients.
+    /// The number of open client connections.
     pub(super) connections: usize,
     pub(super) serves: bool,
-    /// Last stable offset and end of partitions.
+    /// The last stable offset and log end offset of each partition.
     pub(super) offsets: BTreeMap<TopicPartition, (Offset, Offset)>,
-    /// Up to which jump of the clock nothing is due.
+    /// The clock offset up to which the broker has handled all expired timers.
     pub(super) caught_up: Duration,
 }
 
@@ -66,15 +66,15 @@ impl State {
     }
 }
 
-/// A fault, and whether it has struck.
+/// A registered fault and whether it has fired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Known {
-    /// Its number.
+    /// The number of the fault.
     pub fault: u64,
-    /// What was asked for.
+    /// The fault as it was specified.
     #[serde(flatten)]
     pub asked: Fault,
-    /// Whether it has struck.
+    /// Whether the fault has fired.
     #[serde(flatten, serialize_with = "serialize_fired")]
     pub struck: bool,
 }
@@ -87,14 +87,14 @@ fn serialize_fired<S: Serializer>(fired: &bool, serializer: S) -> Result<S::Ok, 
 struct Pin {
     known: Known,
     place: Place,
-    /// Nothing counts before this point is passed.
+    /// The mark that the broker must reach before occurrences are counted.
     after: Option<Mark>,
     act: Act,
-    /// How many occasions there were.
+    /// The number of occurrences of the trigger so far.
     seen: u64,
 }
 
-/// The faults, by number.
+/// The registered faults, by number.
 #[derive(Default)]
 pub(super) struct Faults {
     last: u64,
@@ -123,7 +123,7 @@ impl Faults {
         self.pins.len() < before
     }
 
-    /// Whether there is such a fault that has not struck.
+    /// Returns whether a fault that has not fired yet satisfies the predicate.
     pub(super) fn is_awaited(&self, is: impl Fn(&Place, &Act) -> bool) -> bool {
         self.pins.values().any(|pin| !pin.known.struck && is(&pin.place, &pin.act))
     }
@@ -134,7 +134,8 @@ impl Faults {
         }
     }
 
-    /// An occasion: what strikes there.
+    /// Counts an occurrence for each matching trigger, and returns the numbers and actions of the
+    /// faults that fire.
     pub(super) fn strike(&mut self, fits: impl Fn(&Place) -> bool) -> Vec<(u64, Act)> {
         let mut striking = Vec::new();
         for (number, pin) in &mut self.pins {
@@ -156,18 +157,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn occasions_count_from_when_a_fault_was_asked_for() {
+    fn occurrences_are_counted_from_fault_registration() {
         let mark = Mark::TxnPreparePersisted;
         let mut faults = Faults::default();
         faults.passed(mark);
         let mut asked = Fault::at_answer("EndTxn", "drop").nth(2);
         asked.at.after = Some(mark.name().to_owned());
-        let read = asked.read().expect("good");
+        let read = asked.read().expect("valid fault");
         faults.add(asked, read);
         let mut strikes = || faults.strike(|place| matches!(place, Place::Message { .. })).len();
-        assert_eq!((strikes(), strikes(), strikes()), (0, 0, 0), "the point is to come");
+        assert_eq!(
+            (strikes(), strikes(), strikes()),
+            (0, 0, 0),
+            "the mark has not been reached since registration"
+        );
         faults.passed(mark);
         let mut strikes = || faults.strike(|place| matches!(place, Place::Message { .. })).len();
-        assert_eq!((strikes(), strikes(), strikes()), (0, 1, 0), "the second one, once");
+        assert_eq!(
+            (strikes(), strikes(), strikes()),
+            (0, 1, 0),
+            "fires once, at the second occurrence"
+        );
     }
 }

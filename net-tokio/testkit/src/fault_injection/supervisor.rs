@@ -1,4 +1,5 @@
-//! The lives of a broker on a rig, one after the other on the same port and disk.
+//! Runs a broker under fault injection, and restarts it on the same port and disk after each stop
+//! or crash.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use verdict_transport::entropy::entropy;
 use super::file_system::RigFiles;
 use super::{Event, Next, Rig};
 
-/// Serves until the rig ends it. `on_ready` is told the address of its first life.
+/// Runs and restarts the broker until the fault injector stops it permanently. Calls `on_ready`
+/// with the broker's address after the first start.
 pub async fn live(
     mut settings: Settings,
     rig: Arc<Rig>,
@@ -58,8 +60,8 @@ pub async fn live(
     }
 }
 
-/// Has the port, without listening there: the system does not give it to who asks for a free one while
-/// the broker is down.
+/// Binds the port without listening on it, so that the OS does not assign it to another socket
+/// while the broker is down.
 async fn keep_place(address: &str) -> std::io::Result<TcpSocket> {
     let nowhere = || std::io::Error::from(std::io::ErrorKind::AddrNotAvailable);
     let address = lookup_host(address).await?.next().ok_or_else(nowhere)?;
@@ -72,7 +74,7 @@ async fn keep_place(address: &str) -> std::io::Result<TcpSocket> {
 impl Rig {
     fn is_ready(&self) {
         let mut state = self.state();
-        // It may be about to end by now.
+        // The broker may already have been stopped or killed.
         if state.life.as_ref().is_none_or(|life| *life.borrow() != Phase::Run) {
             return;
         }

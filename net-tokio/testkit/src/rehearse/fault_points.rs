@@ -1,22 +1,22 @@
-//! Where a fault can fall, by the requests of a run without any.
+//! Derives the fault points from the requests of a run without faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::fault_injection::{Event, Fault, Happened, Passed};
 
-/// Longer than a transaction may be open.
+/// Advances the clock past the default `transaction.max.timeout.ms`.
 const TRANSACTION_OVER: &str = "advance 960000";
-/// Longer than a member of a group may be silent, by most clients' defaults.
+/// Advances the clock past the default session timeout of most clients.
 const SESSION_OVER: &str = "advance 50000";
 
-/// Before or after what a request does.
+/// Whether a fault fires before or after the request takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum When {
     Before,
     After,
 }
 
-/// What is tried at a request of each kind; the most telling first, over all kinds.
+/// The faults to try for each API, starting with those most likely to expose a bug.
 const TELLING: &[(&str, When, &str)] = &[
     ("EndTxn", When::After, "drop"),
     ("EndTxn", When::After, "delay 3000"),
@@ -52,7 +52,7 @@ const TELLING: &[(&str, When, &str)] = &[
     ("Metadata", When::After, "drop"),
 ];
 
-/// Whose request it is: what stays the same from run to run, as far as there is something.
+/// The sender of a request, identified by the name that is most likely to be stable across runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Who<'a> {
     Id(&'a str),
@@ -69,7 +69,8 @@ impl<'a> Who<'a> {
         }
     }
 
-    /// Whether the name is made up anew by each process, as far as that can be seen.
+    /// Returns whether the name looks randomly generated, and would therefore differ in the next
+    /// run.
     fn is_random(self) -> bool {
         let (Self::Id(name) | Self::Group(name) | Self::Client(name)) = self;
         name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| {
@@ -89,10 +90,12 @@ impl<'a> Who<'a> {
     }
 }
 
-/// Hexadecimal digits in a row that are no word: the first part of a UUID has as many.
+/// The length at which a run of hexadecimal digits counts as random. The first group of a UUID has
+/// this length.
 const RANDOM_DIGITS: usize = 8;
 
-/// One fault for each point, in the order in which they are to be tried: first something of every kind.
+/// Returns one fault per fault point, in the order in which to try them. Every kind of fault is
+/// tried once before any kind is repeated.
 pub(super) fn points(events: &[Happened]) -> Vec<Fault> {
     let mut counts: BTreeMap<&str, BTreeMap<Who<'_>, u64>> = BTreeMap::new();
     for happened in events {
@@ -103,7 +106,8 @@ pub(super) fn points(events: &[Happened]) -> Vec<Fault> {
     let mut rounds: BTreeMap<(usize, usize), Fault> = BTreeMap::new();
     for (kind, (api, when, act)) in TELLING.iter().enumerate() {
         let Some(all) = counts.get(api) else { continue };
-        // Who is alone needs no name; nor has one who is called otherwise the next time.
+        // Filter by owner only if there are several owners and all their names are stable across
+        // runs.
         let is_named = all.len() > 1 && !all.keys().any(|who| who.is_random());
         let total = [(None, all.values().sum())];
         let each = all.iter().map(|(who, count)| (Some(*who), *count));
@@ -124,7 +128,8 @@ pub(super) fn points(events: &[Happened]) -> Vec<Fault> {
     rounds.into_values().collect()
 }
 
-/// The numbers up to this one: the first, the last, then what is between them, ever finer.
+/// Returns `1..=count` in bisection order: the first, the last, then the values between them at
+/// ever finer intervals.
 fn spread(count: u64) -> Vec<u64> {
     let mut order = Vec::new();
     let mut seen = BTreeSet::new();
@@ -152,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_answer_to_a_commit_comes_first_and_every_request_has_its_turn() {
+    fn lost_end_txn_response_is_first_and_every_request_is_covered() {
         let events: Vec<_> = ["InitProducerId", "Produce", "EndTxn", "Produce", "EndTxn"]
             .map(|api| request(api, "a"))
             .into();
@@ -164,14 +169,14 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_apart_where_there_are_several() {
+    fn faults_are_filtered_by_client_when_there_are_several() {
         let points = points(&[request("EndTxn", "a"), request("EndTxn", "b")]);
         assert_eq!(points[0], Fault::at_answer("EndTxn", "drop").of_client("a"));
         assert!(points.contains(&Fault::at_answer("EndTxn", "drop").of_client("b")));
     }
 
     #[test]
-    fn names_that_differ_each_time_are_not_waited_for() {
+    fn random_client_ids_are_not_used_as_filters() {
         let names = ["app-6f1d2c3b-9a7e-4b21", "app-0b9e8d7c-1a2b-4c3d"];
         let points = points(&names.map(|name| request("EndTxn", name)));
         assert_eq!(points[0], Fault::at_answer("EndTxn", "drop"));
@@ -180,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_spread() {
+    fn occurrences_are_tried_in_bisection_order() {
         assert_eq!(spread(1), [1]);
         assert_eq!(spread(5), [1, 5, 3, 2, 4]);
         assert_eq!(spread(100)[..3], [1, 100, 50]);

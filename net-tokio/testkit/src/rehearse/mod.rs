@@ -1,9 +1,10 @@
-//! `verdict rehearse`: somebody's test, once for every point where something can go wrong.
+//! `verdict rehearse`: runs a user's test once for every point at which a fault can be injected.
 //!
-//! Each run ([`run`]) has an empty broker on a rig of its own, and the faults of a [`Schedule`]. The
-//! first one has none: its requests say where a fault can fall ([`fault_points`]). Then come runs with one
-//! fault each, the telling ones first, then several at a time, drawn from a seed ([`search`]). What a
-//! run leaves in its topics says whether the program was exactly-once ([`crate::exactly_once_check`]).
+//! Each run ([`run`]) gets an empty broker with its own fault injector and the faults of a
+//! [`Schedule`]. The first run has no faults, and its requests determine the fault points
+//! ([`fault_points`]). The following runs inject one fault each, starting with those most likely to
+//! expose a bug, and then random combinations of faults ([`search`]). After each run, the topics
+//! are checked for exactly-once processing ([`crate::exactly_once_check`]).
 
 mod fault_points;
 mod messages;

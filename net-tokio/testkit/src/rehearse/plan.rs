@@ -1,4 +1,4 @@
-//! What is to be rehearsed.
+//! The configuration of a rehearsal.
 
 use std::time::Duration;
 
@@ -6,17 +6,18 @@ use verdict_server::config::Settings;
 
 use crate::exactly_once_check::Pairing;
 
-/// What is to be rehearsed, and how.
+/// The program to rehearse and the configuration of each run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The program and its arguments.
     pub command: Vec<String>,
     /// The input and output topics to compare.
     pub pairing: Pairing,
-    /// The settings of each broker.
+    /// The broker configuration.
     pub settings: Settings,
-    /// After how long a command counts as stuck; without it, by how long it takes without faults.
+    /// The time after which the command counts as hung. If `None`, it is derived from the duration
+    /// of the run without faults.
     pub hang: Option<Duration>,
-    /// How often a command that fails is started again, as a supervisor would.
+    /// The number of times that a failed command is restarted, as a process supervisor would.
     pub restarts: u32,
 }

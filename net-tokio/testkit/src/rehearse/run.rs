@@ -1,4 +1,4 @@
-//! One run: an empty broker, the command, and what it left.
+//! A single run: starts an empty broker, runs the command, and checks the topics.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek, SeekFrom};
@@ -20,64 +20,67 @@ use crate::exactly_once_check::{Fate, Mismatch, Offsets, Reading, compare, offse
 use crate::fault_injection::{Event, Happened, OWN_CLIENT, Rig};
 use crate::{control, fault_injection};
 
-/// Longer than a transaction may be open: what the command left so is aborted.
+/// A clock jump that exceeds the default `transaction.max.timeout.ms`, so that the broker aborts
+/// any transaction that the command left open.
 const ALL_IS_OVER: Duration = Duration::from_secs(16 * 60);
-/// How long the broker may take to end what is open.
+/// The timeout for each step of settling the broker after the command has exited.
 const SETTLED_IN: Duration = Duration::from_secs(10);
-/// Bytes of the command's last words that are kept.
+/// The number of bytes to keep from the end of the command's output.
 const LAST_WORDS_BYTES: u64 = 4_000;
 
-/// How a run ended.
+/// The outcome of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Exactly-once, and the command says so too.
+    /// The command succeeded and processed every record exactly once.
     Fine,
-    /// The command ended otherwise than with 0.
+    /// The command exited with a non-zero status or was killed by a signal.
     Failed(String),
-    /// It did not end.
+    /// The command did not finish within this time.
     Hung(Duration),
-    /// It was not exactly-once.
+    /// The output violates exactly-once processing.
     Broken(Vec<Mismatch>),
 }
 
-/// What is known of a run.
+/// The result of a run.
 pub(crate) struct Ran {
     pub(crate) outcome: Outcome,
     pub(crate) events: Vec<Happened>,
-    /// Whether all of its faults struck.
+    /// Whether all faults of the schedule fired.
     pub(crate) struck: bool,
-    /// The end of what the command wrote.
+    /// The end of the command's stdout and stderr.
     pub(crate) last_words: String,
     pub(crate) took: Duration,
-    /// Where groups were at the end.
+    /// The final committed offsets of the groups whose offsets are consistent with the output.
     pub(crate) offsets: Offsets,
 }
 
-/// Why there was no run.
+/// An error that prevented a run from being completed or checked.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    #[error("cannot run {program}: {error}")]
+    #[error("failed to run {program}: {error}")]
     Command { program: String, error: std::io::Error },
-    #[error("the broker cannot serve: {0}")]
+    #[error("the broker failed: {0}")]
     Broker(String),
-    #[error("what the command left cannot be read: {0}")]
+    #[error("failed to read the topics after the run: {0}")]
     Unread(#[from] ClientError),
     #[error(
-        "there is no committed record in {0} when the command has ended: nothing can be judged"
+        "nothing to check: {0} had no committed records when the command finished; the \
+             command must also produce its input"
     )]
     Nothing(String),
-    /// Somebody wants it to end.
-    #[error("stopped")]
+    /// The user interrupted the run.
+    #[error("interrupted")]
     Stopped,
 }
 
-/// How the command ended.
+/// The way in which the command ended.
 enum End {
     Exit(ExitStatus),
     Hung(Duration),
 }
 
-/// Runs the command under these faults; `groups` are those whose offsets have to go with the output.
+/// Runs the command under the faults of `schedule`. The committed offsets of `groups` must be
+/// consistent with the output.
 pub(super) async fn run(
     plan: &Plan,
     schedule: &Schedule,
@@ -87,13 +90,14 @@ pub(super) async fn run(
     let rig = Arc::new(Rig::default());
     let (ready, is_ready) = oneshot::channel();
     let lives = fault_injection::live(plan.settings.clone(), Arc::clone(&rig), |at| {
-        ready.send(at).unwrap_or(())
+        // This fails only if the run has been cancelled.
+        let _ = ready.send(at);
     });
     let lives = tokio::spawn(lives);
     let Ok(broker) = is_ready.await else {
         let why = match lives.await {
             Ok(Err(error)) => error.to_string(),
-            _ => "it ended".to_owned(),
+            _ => "it stopped before it became ready".to_owned(),
         };
         return Err(RunError::Broker(why));
     };
@@ -122,11 +126,13 @@ pub(super) async fn run(
     let ran = ran.await;
     control.abort();
     rig.kill();
-    lives.await.unwrap_or(Ok(())).unwrap_or(());
+    // The result of the run is already known, so a shutdown error is irrelevant.
+    let _ = lives.await;
     ran
 }
 
-/// What came out, the worst first. Who did not get to the end may have left something undone.
+/// Returns the most severe outcome that applies. Missing output is a violation only if the command
+/// succeeded.
 fn judge(end: End, mismatches: Vec<Mismatch>) -> Outcome {
     let is_undone = |mismatch: &Mismatch| matches!(mismatch, Mismatch::Missing { .. });
     match end {
@@ -138,19 +144,21 @@ fn judge(end: End, mismatches: Vec<Mismatch>) -> Outcome {
     }
 }
 
-/// A command and what it started. Nothing of it goes on beside the next run, nor after the last one.
+/// The process group of the command. It is killed on drop, so that no child process outlives its
+/// run.
 struct Group(Option<Pid>);
 
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
-            // Mostly nobody is left.
-            kill_process_group(group, Signal::KILL).unwrap_or(());
+            // This usually fails because all processes of the group have already exited.
+            let _ = kill_process_group(group, Signal::KILL);
         }
     }
 }
 
-/// Runs the command to its end, and its children's.
+/// Runs the command until it exits or hangs, restarting it as the plan allows, and kills any
+/// remaining child processes.
 async fn command(
     plan: &Plan,
     addresses: &[(&str, String)],
@@ -199,21 +207,21 @@ fn last_words(output: &mut std::fs::File) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&words).into_owned())
 }
 
-/// Lets the broker end what is open, and compares what is there.
+/// Lets the broker end all open transactions, then compares the input with the output.
 async fn left(
     plan: &Plan,
     rig: &Rig,
     broker: &str,
     (events, groups, is_first): (&[Happened], &BTreeSet<String>, bool),
 ) -> Result<(Vec<Mismatch>, Offsets), RunError> {
-    // What is late still counts.
+    // Requests that a fault has delayed must still take effect.
     rig.all_left(SETTLED_IN).await;
     if rig.has_failed_disk() {
-        // After a failed sync only a restart helps.
+        // The broker only recovers from a failed fsync by restarting.
         rig.crash(Duration::ZERO);
     }
     if !rig.serves(SETTLED_IN).await {
-        return Err(RunError::Broker("it does not serve again".to_owned()));
+        return Err(RunError::Broker("it did not become ready again after the run".to_owned()));
     }
     rig.advanced(ALL_IS_OVER).await;
     let read = async {
@@ -237,7 +245,8 @@ async fn left(
     let to_judge = offsets.iter().filter(|(group, _)| groups.contains(*group));
     let to_judge = to_judge.map(|(group, offsets)| (group.clone(), offsets.clone())).collect();
     mismatches.extend(offsets_behind(&inputs, &outputs, &to_judge));
-    // Only a group that has them all goes with the output.
+    // Keep only the groups whose offsets cover all processed records. Later runs check these
+    // groups.
     offsets.retain(|group, offsets| {
         let one = Offsets::from([(group.clone(), offsets.clone())]);
         offsets_behind(&inputs, &outputs, &one).is_empty()
@@ -245,7 +254,7 @@ async fn left(
     Ok((mismatches, offsets))
 }
 
-/// The groups that committed offsets.
+/// Returns the groups that sent an OffsetCommit or TxnOffsetCommit request.
 fn committing(events: &[Happened]) -> BTreeSet<String> {
     let group = |happened: &Happened| match &happened.event {
         Event::Request(request) if request.api.ends_with("OffsetCommit") => request.group.clone(),

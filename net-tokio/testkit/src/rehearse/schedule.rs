@@ -1,4 +1,4 @@
-//! The faults of a run, as a file that people read and change.
+//! The faults of a run, stored as a TOML file that users can edit and replay.
 
 use std::path::Path;
 
@@ -10,13 +10,13 @@ use crate::fault_injection::{BadFault, Fault};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
-    /// What came of them.
+    /// The description of the violation that the faults caused.
     #[serde(default)]
     pub(crate) title: String,
-    /// In how many of how many runs.
+    /// The number of runs that reproduced the violation, and the total number of runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) came_in: Option<(u32, u32)>,
-    /// What was run.
+    /// The command and its arguments.
     #[serde(default)]
     pub(crate) command: Vec<String>,
     /// The faults.
@@ -24,7 +24,7 @@ pub struct Schedule {
     pub(crate) faults: Vec<Fault>,
 }
 
-/// Why a file is no schedule.
+/// The error for an unreadable or invalid schedule file.
 #[derive(Debug, thiserror::Error)]
 pub enum BadSchedule {
     #[error("{0}")]
@@ -40,7 +40,7 @@ impl Schedule {
         Self { faults, ..Self::default() }
     }
 
-    /// Reads a file, and checks its faults.
+    /// Reads a schedule from a file and validates its faults.
     pub fn read(path: &Path) -> Result<Self, BadSchedule> {
         let schedule: Self = toml::from_str(&std::fs::read_to_string(path)?)?;
         schedule.faults.iter().try_for_each(Fault::check)?;
@@ -58,11 +58,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_is_read_back_as_it_was_written() {
+    fn schedule_round_trips_through_its_file() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("rehearsal-1.toml");
         let schedule = Schedule {
-            title: "`a \"b\"` was done twice".to_owned(),
+            title: "`a \"b\"` was processed twice".to_owned(),
             came_in: Some((2, 3)),
             command: vec!["pytest".to_owned(), "-k".to_owned(), "x y".to_owned()],
             faults: vec![
@@ -74,6 +74,6 @@ mod tests {
         assert_eq!(Schedule::read(&path).expect("read"), schedule);
         std::fs::write(&path, "[[fault]]\nat = { response = \"EndTx\" }\ndo = \"drop\"\n")
             .expect("written");
-        assert!(Schedule::read(&path).expect_err("refused").to_string().contains("`EndTx`"));
+        assert!(Schedule::read(&path).expect_err("unknown API").to_string().contains("`EndTx`"));
     }
 }

@@ -1,4 +1,4 @@
-//! The runs, one after the other or beside each other, until their time is over.
+//! The search for violations: executes runs, possibly in parallel, until a limit is reached.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -18,54 +18,55 @@ use super::schedule::Schedule;
 use super::violation::{Finding, Kinds, kind};
 use crate::fault_injection::Fault;
 
-/// How long the run without faults may take.
+/// The default timeout of the run without faults.
 const FIRST_RUN: Duration = Duration::from_secs(600);
-/// A run counts as stuck after this time and so many times what it takes without faults.
+/// By default, a run counts as hung after this time plus `HANG_TIMES` times the duration of the run
+/// without faults.
 const HANG: Duration = Duration::from_secs(60);
 const HANG_TIMES: u32 = 5;
-/// Faults of a drawn schedule at most.
+/// The maximum number of faults in a random schedule.
 const FAULTS_MAX: usize = 4;
-/// How often a schedule is tried to see how often its finding comes.
+/// The number of runs of a schedule that measure how reliably it reproduces a violation.
 pub(super) const TRIES: u32 = 3;
 
-/// A program that is rehearsed.
+/// A search for exactly-once violations in a program.
 pub struct Rehearsal {
     /// The program and the check to apply to each run.
     pub plan: Arc<Plan>,
     /// Ends the search early.
     pub stop: watch::Receiver<Phase>,
-    /// Runs at most, with the one without faults.
+    /// The maximum number of runs, including the run without faults.
     pub runs: u64,
     /// The time limit of the search.
     pub time: Duration,
-    /// How many run beside each other.
+    /// The number of parallel runs.
     pub jobs: usize,
-    /// Where findings go.
+    /// The directory in which violations are saved.
     pub save: PathBuf,
     /// The seed for random fault combinations.
     pub seed: u64,
-    /// Ends after so many findings.
+    /// The number of violations after which the search ends.
     pub findings_max: usize,
-    /// Told how it goes on.
+    /// The callback that receives progress lines.
     pub tell: fn(&str),
 }
 
-/// What came of it.
+/// The result of a rehearsal.
 #[derive(Default)]
 pub struct Report {
     /// The number of completed runs.
     pub runs: u64,
-    /// Runs whose faults did not all come up.
+    /// The number of runs in which at least one fault did not fire.
     pub unstruck: u64,
     /// The violations that were found.
     pub findings: Vec<Finding>,
-    /// Whether it ended before its time.
+    /// Whether the search was interrupted.
     pub is_stopped: bool,
-    /// What ended it before its time.
+    /// The error that ended the search early, if any.
     pub error: Option<RunError>,
 }
 
-/// What the run without faults says of those with some.
+/// The parameters of later runs that are derived from the run without faults.
 pub(super) struct Baseline {
     hang: Duration,
     groups: BTreeSet<String>,
@@ -73,7 +74,7 @@ pub(super) struct Baseline {
 }
 
 impl Rehearsal {
-    /// Runs until time, runs or findings are over.
+    /// Searches until the limit on time, runs or violations is reached.
     pub async fn rehearse(&self) -> Result<Report, RunError> {
         let mut report = Report { runs: 1, ..Report::default() };
         let first = self.first().await?;
@@ -103,7 +104,7 @@ impl Rehearsal {
             let (schedule, ran) = match done {
                 Ok((schedule, Ok(ran))) => (schedule, ran),
                 Ok((_, Err(RunError::Stopped))) => continue,
-                // What was found by now is told.
+                // Still report the violations found so far.
                 Ok((_, Err(error))) => {
                     report.error = Some(error);
                     break;
@@ -124,23 +125,23 @@ impl Rehearsal {
         Ok(report)
     }
 
-    /// The run without faults: it has to be right.
+    /// Performs the run without faults, which must pass.
     async fn first(&self) -> Result<Result<Baseline, Finding>, RunError> {
         let none = (self.plan.hang.unwrap_or(FIRST_RUN), &BTreeSet::new());
         let ran = run(&self.plan, &Schedule::default(), none, &self.stop).await?;
-        (self.tell)(&format!("without faults: {:.1} s", ran.took.as_secs_f64()));
+        (self.tell)(&format!("run without faults: {:.1} s", ran.took.as_secs_f64()));
         if ran.outcome != Outcome::Fine {
             let what = messages::finding(&ran.outcome, &Schedule::default());
-            let what = format!("without any fault {what}\n{}", ran.last_words);
+            let what = format!("the run without faults failed: {what}\n{}", ran.last_words);
             return Ok(Err(Finding { outcome: ran.outcome, what, file: PathBuf::new() }));
         }
         let hang = self.plan.hang.unwrap_or(HANG + ran.took * HANG_TIMES);
         let points = points(&ran.events);
-        (self.tell)(&format!("{} points where a fault can fall", points.len()));
+        (self.tell)(&format!("{} fault points to try", points.len()));
         Ok(Ok(Baseline { hang, groups: ran.offsets.into_keys().collect(), points }))
     }
 
-    /// Runs one schedule again and again, as often as it takes to say how often its finding comes.
+    /// Runs one schedule several times and reports how often it reproduces a violation.
     pub async fn replay(&self, schedule: &Schedule) -> Result<Report, RunError> {
         let mut report = Report { runs: 1, ..Report::default() };
         let baseline = match self.first().await? {
@@ -188,9 +189,11 @@ impl Rehearsal {
     fn say(&self, report: &Report, schedule: &Schedule, ran: &Ran) {
         let why: Vec<String> = schedule.faults.iter().map(messages::fault).collect();
         let came = match (&ran.outcome, ran.struck) {
-            (Outcome::Fine, true) => "fine".to_owned(),
-            (Outcome::Fine, false) => "fine; not all of that came up".to_owned(),
-            (outcome, _) => format!("FOUND: {}", messages::finding(outcome, &Schedule::default())),
+            (Outcome::Fine, true) => "ok".to_owned(),
+            (Outcome::Fine, false) => "ok, but not all faults fired".to_owned(),
+            (outcome, _) => {
+                format!("VIOLATION: {}", messages::finding(outcome, &Schedule::default()))
+            }
         };
         let (runs, seconds) = (report.runs, ran.took.as_secs_f64());
         (self.tell)(&format!("{runs:>4}  {}: {came} ({seconds:.1} s)", why.join(", then ")));
@@ -201,7 +204,7 @@ impl Rehearsal {
     }
 }
 
-/// Several faults at a time.
+/// Returns a random combination of faults.
 fn drawn(points: &[Fault], random: &mut fastrand::Rng) -> Vec<Fault> {
     let count = random.usize(2..=FAULTS_MAX);
     (0..count).filter_map(|_| random.choice(points).cloned()).collect()

@@ -1,4 +1,4 @@
-//! A run as a page to look at.
+//! Renders the events of a run as an HTML timeline.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::run::{Outcome, Ran};
 use super::schedule::Schedule;
 use crate::fault_injection::{Event, Happened, Passed};
 
-/// What tells little, as long as nothing goes wrong with it.
+/// The APIs that the timeline treats as minor unless the response is an error or is lost.
 const MINOR: [&str; 9] = [
     "ApiVersions",
     "ConsumerGroupHeartbeat",
@@ -23,12 +23,12 @@ const MINOR: [&str; 9] = [
     "SaslHandshake",
 ];
 
-/// The page of a finding.
+/// Renders the page for a violation.
 pub(super) fn page(file: &Path, schedule: &Schedule, ran: &Ran) -> String {
     let what = schedule.title.as_str();
     let mut story = Story::new(what);
     let again = format!("verdict rehearse --replay {} …", file.display());
-    story.facts.push(("the same faults again".to_owned(), again));
+    story.facts.push(("replay with".to_owned(), again));
     let mut teller = Teller::new(story);
     for happened in &ran.events {
         teller.tell(happened, schedule);
@@ -50,9 +50,9 @@ struct Teller {
     broker: LaneId,
     clients: BTreeMap<String, LaneId>,
     partitions: BTreeMap<String, LaneId>,
-    /// Requests without an answer yet: client, API and number.
+    /// The requests that have no response yet, by client, API and request number.
     asked: BTreeMap<(String, &'static str, u64), StepId>,
-    /// The first fault that struck.
+    /// The step of the first fault that fired.
     struck: Option<StepId>,
 }
 
@@ -78,7 +78,7 @@ impl Teller {
                 let client = self.client(request);
                 let (kind, outcome) = match error {
                     Some(error) => (Kind::Refused, error.as_str()),
-                    None => (Kind::Answer, "done"),
+                    None => (Kind::Answer, "ok"),
                 };
                 let text = format!("{}: {outcome}", request.api);
                 let left_us = at_us.saturating_sub(late_ms * 1_000);
@@ -95,21 +95,21 @@ impl Teller {
             Event::Fault { fault } => {
                 let at = usize::try_from(*fault).unwrap_or_default().checked_sub(1);
                 let fault = at.and_then(|at| schedule.faults.get(at));
-                let text = fault.map_or_else(|| "a fault".to_owned(), messages::fault);
+                let text = fault.map_or_else(|| "injected fault".to_owned(), messages::fault);
                 let step = self.story.note(at_us, broker, Kind::Fault, text);
                 self.struck.get_or_insert(step);
             }
             Event::Held { at } => self.note(at_us, Kind::Note, format!("is held at {at}")),
-            Event::Continued => self.note(at_us, Kind::Note, "goes on".to_owned()),
-            Event::Crashed => self.note(at_us, Kind::Crash, "dies".to_owned()),
-            Event::Ready => self.note(at_us, Kind::Ready, "serves".to_owned()),
+            Event::Continued => self.note(at_us, Kind::Note, "resumes".to_owned()),
+            Event::Crashed => self.note(at_us, Kind::Crash, "crashes".to_owned()),
+            Event::Ready => self.note(at_us, Kind::Ready, "is ready".to_owned()),
             Event::Offsets { topic, partition, last_stable, end } => {
                 let lane = self.partition(format!("{topic}-{partition}"));
                 let (last_stable, end) = (*last_stable, *end);
                 self.story.offsets.push(Offsets { at_us, lane, last_stable, end });
             }
             Event::Advanced { ms } => {
-                self.note(at_us, Kind::Note, format!("{} s pass at once", ms / 1_000));
+                self.note(at_us, Kind::Note, format!("clock advances by {} s", ms / 1_000));
             }
         }
     }
@@ -136,7 +136,7 @@ fn key(request: &Passed) -> (String, &'static str, u64) {
 }
 
 fn said(request: &Passed) -> String {
-    let id = request.id.as_ref().map_or(String::new(), |id| format!(" of {id}"));
+    let id = request.id.as_ref().map_or(String::new(), |id| format!(", transactional id {id}"));
     let group = request.group.as_ref().map_or(String::new(), |group| format!(", group {group}"));
-    format!("{} number {}{id}{group}", request.api, request.nth)
+    format!("{} #{}{id}{group}", request.api, request.nth)
 }

@@ -1,4 +1,4 @@
-//! What is made of a finding: as few faults as it needs, how often it comes, and its files.
+//! Shrinks the schedule of a violation, measures how reliably it reproduces, and saves its files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,20 +10,20 @@ use super::search::{Baseline, Rehearsal, TRIES};
 use super::{messages, timeline};
 use crate::exactly_once_check::Mismatch;
 
-/// Something that is wrong with the program.
+/// A failure of the rehearsed program.
 pub struct Finding {
     pub outcome: Outcome,
     pub what: String,
-    /// Where it is saved; nowhere if that is empty.
+    /// The path of the saved schedule, or an empty path if it was not saved.
     pub file: PathBuf,
 }
 
-/// The kinds of findings that are known.
+/// The signatures of the violations found so far.
 pub(super) type Kinds = BTreeSet<String>;
 
 impl Rehearsal {
-    /// Makes a finding's schedule as small as it can be, counts how often it comes, and saves it; nothing
-    /// if it turns out to be a known one.
+    /// Removes the faults that are not needed for the violation, measures how often it reproduces,
+    /// and saves it. Returns `None` if the shrunk schedule shows a violation that is already known.
     pub(super) async fn settle(
         &self,
         mut schedule: Schedule,
@@ -41,13 +41,13 @@ impl Rehearsal {
                     (schedule, ran) = (smaller, again);
                 }
                 (_, Ok(_)) => at += 1,
-                // What is known by now is kept.
+                // Keep the smallest schedule found so far.
                 (_, Err(_)) => break,
             }
         }
         let after = kind(&ran.outcome, &schedule);
         if after != before {
-            // The fault that it was known by had no part in it.
+            // The fault in the original signature was not needed for the violation.
             known.remove(&before);
             if !known.insert(after) {
                 return None;
@@ -67,13 +67,13 @@ impl Rehearsal {
         let mut what = format!("{what} (in {came} of {tries} runs)");
         let mut file = self.free_name();
         if let Err(error) = write(&file, &schedule, &ran) {
-            what += &format!("\n  not saved: {}: {error}", file.display());
+            what += &format!("\n  failed to save {}: {error}", file.display());
             file = PathBuf::new();
         }
         Some(Finding { outcome: ran.outcome, what, file })
     }
 
-    /// What was found before stays.
+    /// Returns an unused file name, so that earlier results are not overwritten.
     fn free_name(&self) -> PathBuf {
         let name = |number: u32| self.save.join(format!("rehearsal-{number}.toml"));
         (1..).map(name).find(|file| !file.exists()).unwrap_or_else(|| name(0))
@@ -86,7 +86,7 @@ fn write(file: &Path, schedule: &Schedule, ran: &Ran) -> std::io::Result<()> {
     std::fs::write(file.with_extension("html"), timeline::page(file, schedule, ran))
 }
 
-/// Whether two runs went wrong in the same way.
+/// Returns whether two runs failed in the same way.
 fn is_like(one: &Outcome, other: &Outcome) -> bool {
     way(one) == way(other)
 }
@@ -103,7 +103,7 @@ fn way(outcome: &Outcome) -> Vec<&'static str> {
     }
 }
 
-/// Findings of one kind are told once.
+/// Returns the signature of a violation. Violations with the same signature are reported only once.
 pub(super) fn kind(outcome: &Outcome, schedule: &Schedule) -> String {
     let first = schedule.faults.first().map(|fault| {
         let api = fault.at.request.as_ref().or(fault.at.response.as_ref());

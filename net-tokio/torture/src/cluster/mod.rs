@@ -1,7 +1,8 @@
-//! `verdict torture --members`: a cluster of its own over one bucket, and [`nemesis`] of every kind.
+//! `verdict torture --brokers`: runs a local cluster on one bucket and injects the faults of
+//! [`nemesis`].
 //!
-//! A round is one death. It ends when all members serve and every client has got on, so each wait
-//! belongs to one kind of death ([`stalls`]).
+//! Each round injects one fault. A round ends when all brokers are ready and every client has made
+//! progress, so each client stall can be attributed to one kind of fault ([`stalls`]).
 
 mod nemesis;
 mod stalls;
@@ -21,34 +22,34 @@ use super::{Deaths, Load, Torture, TortureError, life};
 use crate::local_cluster::{Crowd, Plan};
 
 const LEASE: &str = "verdict.lease.ms";
-/// Shorter than a broker's own, since most rounds wait for it.
+/// A lease that is shorter than the broker's default, because most rounds wait for it to expire.
 const LEASE_MS: u64 = 2_000;
-/// How much longer than two leases a client may be stuck before the run is given up.
+/// The time that a client may stall, in addition to two leases, before the run fails.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What a cluster needs beside a [`Torture`].
+/// The options that a cluster needs in addition to a [`Torture`].
 pub struct Members {
-    /// How many; two at least.
+    /// The number of brokers, at least two.
     pub count: u16,
-    /// Their bucket; `None` for a temporary folder.
+    /// The bucket, or `None` for a temporary directory.
     pub bucket: Option<String>,
-    /// How the bucket's server dies.
+    /// The commands that kill and start the object store.
     pub bucket_deaths: Option<Deaths>,
-    /// The kinds of death, in turn; none for all that are possible.
+    /// The kinds of faults to cycle through. If empty, all applicable kinds are used.
     pub deaths: Vec<Death>,
 }
 
-/// How often each kind of death struck, and what it cost.
+/// The number of rounds and the longest stall for each kind of fault.
 type Toll = BTreeMap<Death, (u32, Stuck)>;
 
-/// What a run without a violation comes to.
+/// The result of a run without violations.
 pub struct Report {
     toll: Toll,
     lease: Duration,
     summary: Summary,
 }
 
-/// A run under way.
+/// A run in progress.
 struct Trial<'a> {
     torture: &'a Torture,
     members: &'a Members,
@@ -57,7 +58,7 @@ struct Trial<'a> {
     waits: Waits,
 }
 
-/// Runs it.
+/// Runs the torture test against a local cluster.
 pub async fn run(
     torture: &Torture,
     members: &Members,
@@ -65,7 +66,7 @@ pub async fn run(
 ) -> Result<Report, TortureError> {
     let mut settings = vec![format!("{LEASE}={LEASE_MS}")];
     settings.extend_from_slice(&torture.settings);
-    // One that is no number is refused by the members.
+    // If the lease is not a number, the brokers reject it at startup.
     let given = settings.iter().filter_map(|setting| setting.split_once('='));
     let given = given.rev().find(|(name, _)| name.trim() == LEASE);
     let lease_ms = given.and_then(|(_, ms)| ms.trim().parse().ok()).unwrap_or(LEASE_MS);
@@ -78,13 +79,13 @@ pub async fn run(
     let report = trial.run(&deaths, recorder).await;
     if report.is_err() {
         let folder = trial.crowd.keep();
-        tracing::error!(folder = %folder.display(), "the members' logs are kept");
+        tracing::error!(log_dir = %folder.display(), "the run failed; keeping the broker logs");
     }
     report
 }
 
 impl Trial<'_> {
-    /// The kinds of death that take turns.
+    /// Returns the kinds of faults to cycle through.
     fn kinds(&self) -> io::Result<Vec<Death>> {
         let asked = &self.members.deaths[..];
         let mut kinds = Vec::new();
@@ -92,9 +93,11 @@ impl Trial<'_> {
             match self.lacks(death) {
                 None => kinds.push(death),
                 Some(what) if asked.is_empty() => {
-                    tracing::info!("`{death}` is left out: it needs {what}");
+                    tracing::info!(%death, requires = what, "skipping a fault whose prerequisite is missing");
                 }
-                Some(what) => return Err(io::Error::other(format!("`{death}` needs {what}"))),
+                Some(what) => {
+                    return Err(io::Error::other(format!("fault `{death}` requires {what}")));
+                }
             }
         }
         Ok(kinds)
@@ -109,8 +112,9 @@ impl Trial<'_> {
         let mut toll = Toll::new();
         for (round, &death) in (1..=self.torture.rounds).zip(deaths.iter().cycle()) {
             let stuck = self.round(round, death).await;
-            let stuck = stuck
-                .map_err(|error| io::Error::other(format!("death {round}, {death}: {error}")))?;
+            let stuck = stuck.map_err(|error| {
+                io::Error::other(format!("round {round}, fault `{death}`: {error}"))
+            })?;
             let (times, longest) = toll.entry(death).or_default();
             *times += 1;
             longest.raise(stuck);
@@ -124,34 +128,34 @@ impl Trial<'_> {
     async fn round(&mut self, round: u32, death: Death) -> io::Result<Stuck> {
         let at = fastrand::usize(..self.crowd.members.len());
         let member = self.crowd.members[at].id;
-        tracing::debug!(round, %death, member, "strikes");
+        tracing::debug!(round, %death, member, "injecting a fault");
         self.strike(death, at).await?;
         self.heal()?;
         self.waits.healed();
         self.crowd.until_all_serve().await?;
         self.waits.until_all_get_on().await?;
         tokio::time::sleep(life(round, self.torture.life_ms)).await;
-        // Who was woken or cut off learns only now that it has to join anew.
+        // A broker that was paused or disconnected may only now discover that it has to rejoin.
         self.crowd.until_all_serve().await?;
         self.waits.until_all_get_on().await?;
         let stuck = self.waits.take();
-        tracing::info!(round, %death, member, stuck_ms = stuck.in_all.as_millis(), "clients got on");
+        tracing::info!(round, %death, member, stall_ms = stuck.in_all.as_millis(), "clients recovered");
         Ok(stuck)
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "death       times  longest wait  after the fault")?;
+        writeln!(f, "fault           count  longest stall  after the fault")?;
         let (mut deaths, mut longest) = (0, Stuck::default());
         for (death, (times, stuck)) in &self.toll {
             let (in_all, healed) = (stuck.in_all.as_secs_f64(), stuck.healed.as_secs_f64());
-            writeln!(f, "{death:<11} {times:>5} {in_all:>11.1} s {healed:>14.1} s")?;
+            writeln!(f, "{death:<15} {times:>5} {in_all:>12.1} s {healed:>14.1} s")?;
             deaths += times;
             longest.raise(*stuck);
         }
         let (longest, lease) = (longest.in_all.as_secs_f64(), self.lease.as_secs_f64());
-        writeln!(f, "a client was stuck for {longest:.1} s at most; the lease is {lease:.1} s")?;
-        write!(f, "{deaths} deaths survived: {}", self.summary)
+        writeln!(f, "the longest client stall was {longest:.1} s; the lease is {lease:.1} s")?;
+        write!(f, "{deaths} faults survived: {}", self.summary)
     }
 }

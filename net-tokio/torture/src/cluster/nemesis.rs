@@ -1,4 +1,4 @@
-//! The kinds of death, and how each is brought about and ended.
+//! Injects faults into a local cluster and heals them.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -11,36 +11,36 @@ use super::Trial;
 use crate::external_broker::command;
 use crate::local_cluster::{Member, Way};
 
-/// How a round goes.
+/// A kind of fault that is injected into a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Death {
-    /// SIGKILL, and back at once
+    /// Kill a broker (SIGKILL) and restart it immediately
     Crash,
-    /// SIGKILL, and back when others have taken over
+    /// Kill a broker and restart it after the others have taken over
     #[value(alias = "loss")]
     LongCrash,
-    /// SIGSTOP, and woken when others have taken over
+    /// Pause a broker (SIGSTOP) and resume it after the others have taken over
     Pause,
-    /// SIGSTOP, and woken about when its lease ends
+    /// Pause a broker and resume it around the time its lease expires
     #[value(alias = "nap")]
     LeasePause,
-    /// SIGTERM, and back at once
+    /// Stop a broker cleanly (SIGTERM) and restart it immediately
     Restart,
-    /// A second process has its id, and takes its place while it is paused
+    /// Start a second process with a broker's node id, which replaces the broker while it is paused
     #[value(alias = "twin")]
     DuplicateId,
-    /// SIGKILL, and another member crashes about when it takes over
+    /// Kill a broker, then kill another one around the time of the takeover
     #[value(alias = "heir")]
     TakeoverCrash,
-    /// SIGKILL for all, and back at once
+    /// Kill all brokers and restart them immediately
     #[value(alias = "blackout")]
     CrashAll,
-    /// Other members do not reach it, or nobody reaches anybody, for up to a lease and a half
+    /// Cut inter-broker connections to one broker or to all, for up to 1.5 leases
     #[value(alias = "cut-others")]
     CutPeers,
-    /// It does not reach the bucket until others have taken over
+    /// Cut a broker off from the bucket until the others have taken over
     CutBucket,
-    /// The bucket is killed, and back after up to a lease and a half
+    /// Kill the object store and restart it after up to 1.5 leases
     Bucket,
 }
 
@@ -51,18 +51,19 @@ impl fmt::Display for Death {
 }
 
 impl Trial<'_> {
-    /// What a kind of death needs that is not there.
+    /// Returns the missing prerequisite of a fault, if any.
     pub(super) fn lacks(&self, death: Death) -> Option<&'static str> {
         match death {
             Death::CutBucket if !self.crowd.relays_bucket() => {
-                Some("a bucket s3://… whose AWS_ENDPOINT is http://HOST:PORT")
+                Some("an s3:// bucket with AWS_ENDPOINT set to http://HOST:PORT")
             }
             Death::Bucket if self.members.bucket_deaths.is_none() => Some("--kill and --start"),
             _ => None,
         }
     }
 
-    /// Lets the member at this place die, for as long as that kind of death lasts.
+    /// Injects a fault into the broker at index `at`, and returns when the fault is due to be
+    /// healed.
     pub(super) async fn strike(&mut self, death: Death, at: usize) -> io::Result<()> {
         let members = &mut self.crowd.members;
         match death {
@@ -107,7 +108,7 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Ends whatever a member suffers from.
+    /// Restores all connections, and restarts or resumes all brokers.
     pub(super) fn heal(&mut self) -> io::Result<()> {
         self.crowd.to_bucket(Way::Open);
         for member in &mut self.crowd.members {
@@ -118,7 +119,8 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// The lease is over, and every client has got on without the member.
+    /// Waits until the lease has expired and every client has made progress without the affected
+    /// broker.
     async fn until_taken_over(&mut self) -> io::Result<()> {
         sleep(self.lease).await;
         self.waits.until_all_get_on().await
@@ -130,7 +132,7 @@ impl Trial<'_> {
         sleep(share(self.lease, 0.0, 1.0)).await;
         self.crowd.members[at].signal(Signal::STOP)?;
         twin.until_it_serves().await?;
-        // Now both believe that they are that member.
+        // Both processes now act as the broker with this node id.
         self.crowd.members[at].signal(Signal::CONT)?;
         sleep(share(self.lease, 0.0, 1.0)).await;
         self.waits.until_all_get_on().await?;
@@ -138,14 +140,14 @@ impl Trial<'_> {
     }
 }
 
-/// A time between two multiples of the lease.
+/// Returns a random duration between two multiples of the lease.
 fn share(lease: Duration, least: f64, most: f64) -> Duration {
     lease.mul_f64(least + (most - least) * fastrand::f64())
 }
 
-/// One of the ways in which a network fails.
+/// Returns a random kind of network failure.
 fn cut() -> Way {
     let way = fastrand::choice([Way::Silent, Way::Unanswered, Way::Broken]).unwrap_or(Way::Silent);
-    tracing::debug!(?way, "a way is cut");
+    tracing::debug!(?way, "injecting a network failure");
     way
 }

@@ -1,7 +1,8 @@
-//! How long clients were stuck, read from the history while it grows.
+//! Measures client stalls from the history while it is being recorded.
 //!
-//! A producer gets on when a transaction of it ends as it asked. The reader gets on in a partition when
-//! it is shown a higher last stable offset, so a transaction that hangs counts too.
+//! A producer makes progress when it successfully commits or aborts a transaction. The consumer
+//! makes progress in a partition when it sees a higher last stable offset, so a hanging transaction
+//! also counts as a stall.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::{fmt, io, mem};
 use verdict_client::history_recorder::Recorder;
 use verdict_judge::history::{ClientId, Entry, Event, Outcome, Part};
 
-/// How often is looked whether all have got on.
+/// The interval at which progress is polled.
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,16 +24,16 @@ impl fmt::Display for Who {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Producer(client) => write!(f, "producer {client}"),
-            Self::Reader(part) => write!(f, "the reader of partition {part}"),
+            Self::Reader(part) => write!(f, "the consumer of partition {part}"),
         }
     }
 }
 
-/// The longest times in which one client did not get on.
+/// The longest times for which a client made no progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Stuck {
     pub(super) in_all: Duration,
-    /// Counted from the end of the fault at the earliest.
+    /// The longest stall, counting only the time after the fault was healed.
     pub(super) healed: Duration,
 }
 
@@ -45,9 +46,9 @@ impl Stuck {
 
 pub(super) struct Waits {
     recorder: Recorder,
-    /// After this time a client is stuck for good.
+    /// The time after which a stalled client fails the run.
     patience: Duration,
-    /// Entries of the history that were looked at.
+    /// The number of history entries processed so far.
     read: usize,
     got_on_us: BTreeMap<Who, u64>,
     stable: BTreeMap<Part, i64>,
@@ -74,18 +75,18 @@ impl Waits {
         }
     }
 
-    /// The fault has just ended.
+    /// Records that the fault has just been healed.
     pub(super) fn healed(&mut self) {
         self.healed_us = Some(self.recorder.now_us());
     }
 
-    /// Of the waits that have ended since it was last asked.
+    /// Returns the longest stalls among those that have ended since the last call.
     pub(super) fn take(&mut self) -> Stuck {
         self.healed_us = None;
         mem::take(&mut self.longest)
     }
 
-    /// Waits until every client has got on, from now.
+    /// Waits until every client has made progress after the time of the call.
     pub(super) async fn until_all_get_on(&mut self) -> io::Result<()> {
         let recorder = self.recorder.clone();
         let since_us = recorder.now_us();
@@ -95,7 +96,7 @@ impl Waits {
             let Some((who, _)) = stuck else { return Ok(()) };
             if Duration::from_micros(recorder.now_us() - since_us) > self.patience {
                 let seconds = self.patience.as_secs();
-                return Err(io::Error::other(format!("{who} has not got on for {seconds} s")));
+                return Err(io::Error::other(format!("{who} made no progress for {seconds} s")));
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_ends_only_with_a_success_of_the_same_client() {
+    fn stall_ends_only_when_the_same_client_succeeds() {
         let mut waits = Waits::new(&Recorder::default(), 2, 0, Duration::ZERO);
         waits.healed_us = Some(70);
         for (at_us, client, outcome) in [
@@ -144,9 +145,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_never_gets_on_is_named() {
+    async fn client_without_progress_is_named_in_the_error() {
         let mut waits = Waits::new(&Recorder::default(), 1, 0, Duration::ZERO);
-        let error = waits.until_all_get_on().await.expect_err("nobody writes");
+        let error = waits.until_all_get_on().await.expect_err("no producer is running");
         assert!(error.to_string().starts_with("producer 1 "), "{error}");
     }
 }

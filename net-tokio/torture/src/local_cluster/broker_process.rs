@@ -1,4 +1,4 @@
-//! One member as a child process, over all its lives, with the relays around it.
+//! A broker that runs as a restartable child process, together with its proxies.
 
 use std::fs::File;
 use std::io;
@@ -15,17 +15,18 @@ use super::ports::Ports;
 use super::proxy::Relay;
 use super::{Plan, endpoint};
 
-/// How long a start or a stop may take.
+/// The timeout for starting or stopping the broker.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// How often is looked whether it is over.
+/// The interval at which a starting or stopping broker is polled.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Killed when dropped.
+/// A broker process, which is killed on drop.
 pub struct Member {
     pub(crate) id: u16,
-    /// What other members reach it by.
+    /// The proxy through which the other brokers reach this one.
     pub(crate) from_others: Relay,
-    /// What it reaches the bucket by, where a relay can stand before that.
+    /// The proxy through which the broker reaches the bucket, if the bucket's endpoint can be
+    /// proxied.
     pub(crate) to_bucket: Option<Relay>,
     ports: Ports,
     command: Command,
@@ -34,7 +35,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// It does not run yet. Its data and its log go below `folder`.
+    /// Creates a broker without starting it. Its data directory and log file are placed in the
+    /// given directory.
     pub(super) async fn new(plan: &Plan, id: u16, folder: &Path) -> io::Result<Self> {
         let (ports, [from_others, to_bucket]) = Ports::take().await?;
         let Ports { clients, members, http, .. } = ports;
@@ -61,12 +63,12 @@ impl Member {
         Ok(Self { id, from_others, to_bucket, ports, command, log, process: None })
     }
 
-    /// Where clients reach it.
+    /// Returns the address of the client listener.
     pub fn address(&self) -> String {
         self.ports.clients.to_string()
     }
 
-    /// Begins a life, unless it has one.
+    /// Starts the process unless it has already been started.
     pub(crate) fn start(&mut self) -> io::Result<()> {
         if self.process.is_none() {
             self.process = Some(self.command.spawn()?);
@@ -74,12 +76,13 @@ impl Member {
         Ok(())
     }
 
-    /// Its process. One that has ended by itself is an error: it crashed, or never ran.
+    /// Returns the process id. Returns an error if the process is not running, for example because
+    /// it crashed or failed to start.
     pub(crate) fn living(&mut self) -> io::Result<Pid> {
-        let Some(process) = &mut self.process else { return Err(self.failed("does not run")) };
+        let Some(process) = &mut self.process else { return Err(self.failed("is not running")) };
         match process.try_wait()? {
             None => Ok(Pid::from_child(process)),
-            Some(status) => Err(self.failed(&format!("ended by itself ({status})"))),
+            Some(status) => Err(self.failed(&format!("exited unexpectedly ({status})"))),
         }
     }
 
@@ -87,21 +90,25 @@ impl Member {
         Ok(kill_process(self.living()?, signal)?)
     }
 
-    /// SIGKILL.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) -> io::Result<()> {
         self.signal(Signal::KILL)?;
         self.process.take().map_or(Ok(()), |mut process| process.wait().map(drop))
     }
 
-    /// SIGTERM, and waits for a clean end.
+    /// Sends SIGTERM and waits for a clean exit.
     pub async fn stop(&mut self) -> io::Result<()> {
         self.signal(Signal::TERM)?;
         let began = Instant::now();
         while let Some(process) = &mut self.process {
             match process.try_wait()? {
                 Some(status) if status.success() => self.process = None,
-                Some(status) => return Err(self.failed(&format!("stopped badly ({status})"))),
-                None if began.elapsed() > PATIENCE => return Err(self.failed("does not stop")),
+                Some(status) => {
+                    return Err(self.failed(&format!("failed to shut down cleanly ({status})")));
+                }
+                None if began.elapsed() > PATIENCE => {
+                    return Err(self.failed("did not stop in time"));
+                }
                 None => sleep(PAUSE).await,
             }
         }
@@ -113,14 +120,15 @@ impl Member {
         while self.page("/ready").await.is_err() {
             self.living()?;
             if began.elapsed() > PATIENCE {
-                return Err(self.failed("does not begin to serve"));
+                return Err(self.failed("did not become ready in time"));
             }
             sleep(PAUSE).await;
         }
         Ok(())
     }
 
-    /// What it says over HTTP, if that is a success.
+    /// Sends a GET request to the broker's HTTP endpoint, and returns the body if the status is
+    /// 200.
     pub async fn page(&self, path: &str) -> io::Result<String> {
         let mut stream = TcpStream::connect(self.ports.http).await?;
         let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.ports.http);
@@ -129,20 +137,23 @@ impl Member {
         timeout(PATIENCE, stream.read_to_string(&mut answer)).await??;
         match answer.split_once("\r\n\r\n") {
             Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
-            _ => Err(io::Error::other(format!("member {} does not serve {path}", self.id))),
+            _ => Err(io::Error::other(format!(
+                "GET {path} on broker {} did not return status 200",
+                self.id
+            ))),
         }
     }
 
     fn failed(&self, how: &str) -> io::Error {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
-        let last = log.lines().next_back().unwrap_or("nothing");
-        io::Error::other(format!("member {} {how}; at last it said: {last}", self.id))
+        let last = log.lines().next_back().unwrap_or("(empty log)");
+        io::Error::other(format!("broker {} {how}; its last log line was: {last}", self.id))
     }
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // An error says that it is dead already.
-        self.kill().unwrap_or(());
+        // This fails if the process is not running any more.
+        let _ = self.kill();
     }
 }

@@ -1,10 +1,10 @@
-//! The server of a bucket, where a relay can stand before it: one that speaks S3 without TLS. With TLS
-//! the relay's address would not be the one in the certificate.
+//! Determines the S3 endpoint of a bucket, if it can be proxied. Only endpoints without TLS can,
+//! because the proxy's address would not match the certificate.
 
-/// What the environment may call it, the name that counts most first.
+/// The environment variables that set the endpoint, in order of precedence.
 pub(super) const NAMES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
-/// Its `HOST:PORT`.
+/// Returns the `HOST:PORT` of the bucket's endpoint, if it can be proxied.
 pub(super) fn of(bucket: &str) -> Option<String> {
     bucket.strip_prefix("s3://")?;
     server(NAMES.into_iter().find_map(std::env::var_os)?.to_str()?)
@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_server_without_tls_gets_a_relay() {
+    fn only_http_endpoints_without_a_path_are_proxied() {
         assert_eq!(server("http://127.0.0.1:9000/").as_deref(), Some("127.0.0.1:9000"));
         assert_eq!(server("http://[::1]").as_deref(), Some("[::1]:80"));
         assert_eq!(server("https://store.example"), None);

@@ -1,8 +1,8 @@
-//! A cluster of child processes on loopback, for torture and the bench.
+//! A cluster of child processes on loopback, for `verdict torture` and `verdict bench`.
 //!
 //! ```text
-//!   clients ─────────────────► member ─► relay ─► bucket
-//!   other members ─► relay ──►
+//!   clients ─────────────────► broker ─► proxy ─► bucket
+//!   other brokers ─► proxy ──►
 //! ```
 
 mod broker_process;
@@ -21,45 +21,47 @@ use verdict_transport::entropy::entropy;
 pub use self::broker_process::Member;
 pub use self::proxy::Way;
 
-/// How many members there can be: one has to be left to take over, and all need ports.
+/// The valid numbers of brokers. One broker must remain to take over, and each broker needs its own
+/// ports.
 pub const MEMBERS: RangeInclusive<i64> = 2..=100;
 
-/// What cluster.
+/// The configuration of a local cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The `verdict` program.
+    /// The path of the `verdict` binary.
     pub program: PathBuf,
-    /// How many members.
+    /// The number of brokers.
     pub members: u16,
-    /// The bucket in which it gets a new folder; `None` for a temporary one.
+    /// The bucket in which the cluster gets a new prefix, or `None` for a temporary directory.
     pub bucket: Option<String>,
-    /// Settings of all members, `key=value`.
+    /// Properties for all brokers as `key=value`.
     pub settings: Vec<String>,
 }
 
-/// The processes and their files, which go when it is dropped.
+/// A running cluster. Dropping it kills the processes and deletes their local files.
 pub struct Crowd {
     /// The broker processes.
     pub members: Vec<Member>,
-    /// With the bucket as members are told it.
+    /// The configuration, with the bucket location that is passed to the brokers.
     plan: Plan,
     folder: TempDir,
 }
 
 impl Crowd {
-    /// Starts all members at once, and waits until they serve.
+    /// Starts all brokers concurrently and waits until they are ready.
     pub async fn start(plan: &Plan) -> io::Result<Self> {
         let folder = Self::folder()?;
-        // Never the bucket itself: these must not join a cluster that lives there.
+        // Always use a new prefix, so that the brokers cannot join an existing cluster in the
+        // bucket.
         let bucket = match &plan.bucket {
             Some(name) => format!("{}/trial-{:08x}", name.trim_end_matches('/'), entropy()? as u32),
             None => folder.path().join("bucket").display().to_string(),
         };
-        tracing::info!(bucket, logs = %folder.path().display(), "members start");
+        tracing::info!(bucket, logs = %folder.path().display(), "starting a local cluster");
         Self::begin(Plan { bucket: Some(bucket), ..plan.clone() }, folder).await
     }
 
-    /// One broker on a data directory in its place, to compare with.
+    /// Starts a single standalone broker instead of a cluster, as a baseline for comparison.
     pub async fn alone(plan: &Plan) -> io::Result<Self> {
         Self::begin(Plan { members: 1, bucket: None, ..plan.clone() }, Self::folder()?).await
     }
@@ -78,7 +80,7 @@ impl Crowd {
         Ok(crowd)
     }
 
-    /// A member with addresses of its own, which does not run yet.
+    /// Creates a broker with its own ports, without starting it.
     pub(crate) async fn another(&self, id: u16) -> io::Result<Member> {
         Member::new(&self.plan, id, self.folder.path()).await
     }
@@ -90,29 +92,29 @@ impl Crowd {
         Ok(())
     }
 
-    /// The addresses for clients, with commas between them.
+    /// Returns the comma-separated client addresses of the brokers.
     pub fn bootstrap(&self) -> String {
         self.members.iter().map(Member::address).collect::<Vec<_>>().join(",")
     }
 
-    /// Whether relays stand before the bucket.
+    /// Returns whether the brokers reach the bucket through proxies.
     pub fn relays_bucket(&self) -> bool {
         self.members.iter().all(|member| member.to_bucket.is_some())
     }
 
-    /// What becomes of everybody's requests to the bucket.
+    /// Sets the mode of every broker's proxy to the bucket.
     pub fn to_bucket(&self, way: Way) {
         self.members.iter().flat_map(|member| &member.to_bucket).for_each(|relay| relay.set(way));
     }
 
-    /// Ends the processes and leaves their files: where.
+    /// Kills the processes, keeps their files, and returns the directory that holds them.
     pub(crate) fn keep(self) -> PathBuf {
         self.folder.keep()
     }
 }
 
-/// Drops the work at SIGINT or SIGTERM, and its crowd with it. A member that is paused would outlive
-/// this process otherwise.
+/// Runs `work` until it completes or SIGINT or SIGTERM arrives. A signal drops `work` and the
+/// cluster that it owns; otherwise a paused broker would outlive this process.
 pub async fn unless_interrupted<T>(work: impl Future<Output = T>) -> io::Result<T> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -1,7 +1,8 @@
-//! Ports on loopback that stay a member's own while it is dead.
+//! Allocates loopback ports that stay reserved for a broker while it is down.
 //!
-//! They lie below those that the system hands out, so no connection gets one by chance. They are taken
-//! in rows, and a relay listens on the first of a row all the time, so no other run takes that row.
+//! The ports are below the ephemeral range, so the OS never assigns one to an outgoing connection.
+//! They are allocated in blocks. A proxy listens on the first port of a block at all times, which
+//! keeps other runs from taking the block.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,12 +13,12 @@ use tokio::net::TcpListener;
 const RANGE: Range<u16> = 21_000..22_000;
 const ROW: usize = 5;
 
-/// The addresses of one member.
+/// The addresses of one broker.
 #[derive(Clone, Copy)]
 pub(super) struct Ports {
-    /// Of the relay by which other members reach it.
+    /// The address of the proxy through which the other brokers reach this one.
     pub(super) from_others: SocketAddr,
-    /// Of the relay by which it reaches the bucket.
+    /// The address of the proxy through which the broker reaches the bucket.
     pub(super) to_bucket: SocketAddr,
     pub(super) clients: SocketAddr,
     pub(super) members: SocketAddr,
@@ -25,7 +26,7 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    /// A free row, and the listeners at `from_others` and `to_bucket`.
+    /// Allocates a free block. Returns its addresses and the listeners for the two proxies.
     pub(super) async fn take() -> io::Result<(Self, [TcpListener; 2])> {
         for first in RANGE.step_by(ROW) {
             match Self::row(first).await {
@@ -33,7 +34,7 @@ impl Ports {
                 taken => return taken,
             }
         }
-        Err(io::Error::other(format!("too few of the ports {RANGE:?} are free")))
+        Err(io::Error::other(format!("not enough free ports in the range {RANGE:?}")))
     }
 
     async fn row(first: u16) -> io::Result<(Self, [TcpListener; 2])> {

@@ -1,4 +1,4 @@
-//! A relay on loopback that passes bytes on: at once, late, or not at all.
+//! A TCP proxy on loopback that forwards, delays or blocks traffic.
 
 use std::io;
 use std::time::Duration;
@@ -11,29 +11,30 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// What is read at a time, and how much of that may be on its way: enough that a delay does not bound
-/// the throughput.
+/// The size of a read buffer and the number of buffers in flight. They are large enough that a
+/// delay does not limit throughput.
 const PIECE_BYTES: usize = 64 * 1024;
 const PIECES_MAX: usize = 1_024;
-/// Rest after a connection that could not be accepted, for want of files perhaps.
+/// The backoff after a failed `accept`, for example when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What becomes of bytes.
+/// The way in which a proxy treats traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// They pass.
+    /// Traffic is forwarded immediately.
     Open,
-    /// Requests pass after this time.
+    /// Requests are forwarded after this delay.
     Slow(Duration),
-    /// They are held, and arrive when the way opens: also requests that were given up long ago.
+    /// Traffic is buffered and delivered when the proxy opens again, including requests that have
+    /// long timed out.
     Silent,
-    /// Requests pass and answers are held.
+    /// Requests are forwarded and responses are buffered.
     Unanswered,
     /// Connections are closed.
     Broken,
 }
 
-/// It ends, with its connections, when it is dropped.
+/// A running proxy. Dropping it closes its listener and all its connections.
 pub(crate) struct Relay {
     way: watch::Sender<Way>,
     task: JoinHandle<()>,
@@ -88,7 +89,8 @@ async fn join(mut near: TcpStream, to: String, way: watch::Receiver<Way>) -> io:
     }
 }
 
-/// One direction. `delay` says how long bytes take, or that they are held.
+/// Forwards one direction of a connection. `delay` returns the delay for a mode, or `None` if the
+/// mode blocks traffic.
 async fn pass(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
@@ -98,7 +100,7 @@ async fn pass(
     let (queue, mut queued) = mpsc::channel(PIECES_MAX);
     let read = async move {
         let mut room = BytesMut::with_capacity(PIECE_BYTES);
-        // What came before an error is passed on all the same.
+        // Bytes that were read before an error are still forwarded.
         while from.read_buf(&mut room).await.is_ok_and(|count| count > 0) {
             queue.send((Instant::now(), room.split())).await.map_err(io::Error::other)?;
             room.reserve(PIECE_BYTES);
@@ -109,7 +111,7 @@ async fn pass(
     let write = async move {
         while let Some((came, piece)) = queued.recv().await {
             let now = *way.wait_for(|way| delay(*way).is_some()).await.map_err(io::Error::other)?;
-            // Even a sleep of no time lasts until the timer's next tick.
+            // Skip a zero delay, because even that would sleep until the next timer tick.
             if let Some(delay) = delay(now).filter(|delay| !delay.is_zero()) {
                 sleep_until(came + delay).await;
             }
@@ -135,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_that_was_given_up_arrives_when_the_way_opens() {
+    async fn abandoned_request_is_delivered_when_the_proxy_opens() {
         let (relay, mut near, mut far) = joined().await;
         relay.set(Way::Silent);
         near.write_u8(7).await.unwrap();
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_is_carried_out_and_its_answer_lost() {
+    async fn request_is_delivered_while_its_response_is_blocked() {
         let (relay, mut near, mut far) = joined().await;
         relay.set(Way::Unanswered);
         near.write_u8(7).await.unwrap();
@@ -158,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_way_takes_its_time() {
+    async fn slow_mode_delays_requests() {
         let (relay, mut near, mut far) = joined().await;
         relay.set(Way::Slow(A_WHILE));
         let began = Instant::now();

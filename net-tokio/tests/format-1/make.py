@@ -1,10 +1,10 @@
-"""Writes data directories with a broker of a release: one that it stopped with, and one it was killed on.
+"""Creates the format fixtures with a released broker: a data directory after a clean shutdown, and one after SIGKILL.
 
 python3 -m venv .venv && .venv/bin/pip install confluent-kafka
 .venv/bin/python make.py path/to/verdict .
-.venv/bin/python make.py path/to/verdict . bucket       the same into the bucket of a member that is killed
+.venv/bin/python make.py path/to/verdict . bucket       writes the same data to a bucket, then kills the broker
 
-BROKER=127.0.0.1:9092 .venv/bin/python make.py fill    the same into a running Apache Kafka, for `../kafka-dirs`
+BROKER=127.0.0.1:9092 .venv/bin/python make.py fill    writes it to a running Apache Kafka, for `../kafka-dirs`
 """
 
 import os
@@ -38,7 +38,7 @@ COMPACTED = {
 
 
 def serve(verdict: str, data: Path, *more: str) -> subprocess.Popen[bytes]:
-    """Starts the broker and waits until it serves."""
+    """Starts the broker and waits until it is ready."""
     settings = [word for key, value in SETTINGS.items() for word in ("-o", f"{key}={value}")]
     command = [verdict, "serve", "--log", "warn", "--listen", BROKER, "--data", str(data), *settings, *more]
     broker = subprocess.Popen(command, stdout=subprocess.PIPE)
@@ -59,7 +59,7 @@ def transaction(name: str, partitions: list[int]) -> Producer:
 
 
 def fill_topics(producer: Producer) -> None:
-    """Plain records, records of which some are deleted, and a compacted topic."""
+    """Writes a plain topic, a topic whose first records are deleted later, and a compacted topic."""
     for number in range(30):
         producer.produce("orders", f"plain {number}", f"k{number}", number % 2)
         producer.flush()
@@ -100,7 +100,7 @@ def commit_offsets(group: str, protocol: str) -> None:
 
 
 def fill() -> Producer:
-    """Everything; the producer whose transaction stays open."""
+    """Writes all test data and returns the producer whose transaction stays open."""
     admin = AdminClient({"bootstrap.servers": BROKER})
     topics = [NewTopic("orders", 2, 1), NewTopic("old", 1, 1), NewTopic("balances", 1, 1, config=COMPACTED)]
     for created in admin.create_topics(topics).values():
@@ -121,7 +121,7 @@ def fill() -> Producer:
 
 
 def make_bucket(verdict: str, out: Path) -> None:
-    """Writes `bucket.tgz`. Its second life has moved the journal of the first into objects of the logs."""
+    """Writes `bucket.tgz`. A second incarnation moves the first one's journal into remote segments."""
     with tempfile.TemporaryDirectory() as folder:
         bucket, cache = Path(folder, "bucket"), Path(folder, "cache")
         member = ("--bucket", str(bucket), "--node-id", "1")
@@ -139,7 +139,7 @@ def make_bucket(verdict: str, out: Path) -> None:
 
 
 def main() -> None:
-    """Writes `stopped.tgz` and `killed.tgz`, or only fills a broker."""
+    """Writes `stopped.tgz` and `killed.tgz`, or `bucket.tgz`, or only fills a running broker."""
     if sys.argv[1] == "fill":
         still_open = fill()
         # Closing the producer would end its transaction.

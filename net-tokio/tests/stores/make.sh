@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes the files here: one key and certificate in every form that people have them in, certificates
-# whose subjects are hard to write, and what Java calls them. Needs OpenSSL 3 and a JDK.
+# Generates the files in this directory: a key and certificate in every supported keystore format, certificates
+# whose subjects need escaping, and those subjects as Java formats them. Requires OpenSSL 3 and a JDK.
 set -euo pipefail
 cd "$(dirname "$0")"
 pass=changeit
@@ -9,7 +9,7 @@ rm -f ./*.pem ./*.p12 ./*.jks
 
 new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days "$days" "$@" 2>/dev/null; }
 new -keyout ca.key -out ca.pem -subj '/O=Example/CN=CA' -addext basicConstraints=critical,CA:TRUE
-certificate() { # certificate NAME SUBJECT: key and certificate, signed by the CA
+certificate() { # certificate NAME SUBJECT: creates a key and a certificate signed by the CA
     openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1.key"
     openssl req -new -key "$1.key" -subj "$2" | openssl x509 -req -CA ca.pem -CAkey ca.key -days "$days" \
         -extfile <(echo 'subjectAltName=DNS:localhost') -out "$1.crt" 2>/dev/null
@@ -18,7 +18,7 @@ certificate() { # certificate NAME SUBJECT: key and certificate, signed by the C
 certificate server '/O=Example/OU=brokers/CN=broker'
 certificate renewed '/O=Example/OU=brokers/CN=renewed'
 certificate alice '/O=Example/OU=clients/CN=Alice'
-# Signed by nobody but itself; OpenSSL marks such a one as an authority.
+# A self-signed certificate, which OpenSSL marks as a CA.
 new -keyout stranger.key -out stranger.crt -subj '/CN=stranger'
 cat stranger.key stranger.crt > stranger.pem
 

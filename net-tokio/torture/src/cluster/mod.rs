@@ -93,7 +93,7 @@ impl Trial<'_> {
             match self.lacks(death) {
                 None => kinds.push(death),
                 Some(what) if asked.is_empty() => {
-                    tracing::info!(%death, requires = what, "skipping a fault whose prerequisite is missing");
+                    tracing::info!(%death, requires = what, "skipping an unavailable fault");
                 }
                 Some(what) => {
                     return Err(io::Error::other(format!("fault `{death}` requires {what}")));

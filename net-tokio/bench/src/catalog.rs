@@ -1,4 +1,4 @@
-//! The workloads by name.
+//! The list of workloads and their names.
 
 use verdict_core::types::Isolation;
 
@@ -14,7 +14,7 @@ use crate::connection::LinkError;
 use crate::produce_template::Load;
 use crate::scaling::Growth;
 
-/// What a workload does.
+/// The type of a workload and its parameters.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     Produce(Produce),
@@ -27,11 +27,11 @@ pub(super) enum Kind {
     Growth(Growth),
 }
 
-/// A workload.
+/// A named workload.
 #[derive(Clone, Debug)]
 pub(super) struct Workload {
     pub(super) name: String,
-    /// What one operation is.
+    /// The unit that the workload counts as one operation.
     pub(super) operation: &'static str,
     pub(super) kind: Kind,
 }
@@ -41,7 +41,7 @@ impl Workload {
         Self { name: name.into(), operation, kind }
     }
 
-    /// Whether it runs only when it is asked for by name.
+    /// Returns whether the workload runs only when it is selected by name.
     pub(super) const fn is_extra(&self) -> bool {
         matches!(self.kind, Kind::Growth(_) | Kind::Crowded(_))
     }
@@ -60,7 +60,8 @@ impl Workload {
     }
 }
 
-/// Records and bytes of a batch, connections, partitions of a request.
+/// The produce workloads: name, records per batch, bytes per record, connections, and partitions
+/// per request.
 const PRODUCES: [(&str, u32, usize, i32, i32); 6] = [
     ("produce-100b-x1", 1, 100, 2, 1),
     ("produce-1kb-x1", 1, 1_000, 2, 1),
@@ -70,7 +71,7 @@ const PRODUCES: [(&str, u32, usize, i32, i32); 6] = [
     ("produce-1kb-x256", 256, 1_000, 2, 1),
 ];
 
-/// Producers and partitions.
+/// The transaction workloads: producers, and partitions per transaction.
 const TRANSACTIONS: [(i32, i32); 5] = [(1, 1), (1, 20), (16, 1), (16, 4), (64, 1)];
 
 const PACED: [(&str, &str, Paced); 4] = [
@@ -80,7 +81,7 @@ const PACED: [(&str, &str, Paced); 4] = [
     ("transactions-10p", "commit", Paced::Transaction { per_second: 40, partitions: 10 }),
 ];
 
-/// All workloads, in the order they run.
+/// Returns all workloads in the order in which they run.
 pub(super) fn all() -> Vec<Workload> {
     let mut list = Vec::new();
     for (name, records, record_bytes, connections, partitions) in PRODUCES {
@@ -138,7 +139,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_workload_has_a_name_of_its_own() {
+    fn workload_names_are_unique() {
         let names: Vec<_> = super::all().into_iter().map(|workload| workload.name).collect();
         assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
     }

@@ -1,7 +1,7 @@
-//! A blocking connection of the bench: frames out, frames in, nothing in between.
+//! A minimal blocking connection for benchmarks.
 //!
-//! One write and at most one read a request, but for large answers: a client that costs less than
-//! what it measures.
+//! A request takes one write and, unless its response is large, at most one read. This keeps the
+//! client cheaper than the broker that it measures.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -15,51 +15,51 @@ use verdict_transport::listeners::host_and_port;
 
 use crate::socket::Wire;
 
-/// How long an answer may take before the bench gives up.
+/// The timeout for a response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// What is read ahead at most; longer answers are read into memory of their own.
+/// The size of the read buffer. Larger responses are read into their own allocation.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// What an answer that passes is read into, again and again: few reads, and it stays in the
-/// processor's cache.
+/// The size of the read buffer for streamed responses: large enough for few reads, and small enough
+/// to stay in the CPU cache.
 const PASSING_BYTES: usize = 256 * 1024;
-/// Bytes of a frame's length.
+/// The size of a frame's length prefix.
 const PREFIX: usize = 4;
-/// Rest between two attempts of a request that was refused for now.
+/// The backoff before retrying after a retriable error.
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(2);
-/// How often a request is sent again that was refused for now.
+/// The maximum number of attempts for a request.
 const ATTEMPTS_MAX: u32 = 5_000;
 
-/// Why a workload ends without a figure.
+/// An error that ends a workload.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
     /// The connection failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// What came is no such answer.
+    /// A request could not be encoded or a response could not be decoded.
     #[error("{0}")]
     Wire(#[from] WireError),
-    /// The broker refused.
-    #[error("{api} was refused with {code:?}")]
+    /// The broker returned an error code.
+    #[error("{api} request failed with {code:?}")]
     Refused {
-        /// What was asked.
+        /// The name of the API.
         api: &'static str,
-        /// The answer's code.
+        /// The error code in the response.
         code: ErrorCode,
     },
-    /// An answer of another kind than the request.
-    #[error("an answer of another kind")]
+    /// The response does not match the request.
+    #[error("received a response of an unexpected type or format")]
     Unexpected,
-    /// The login was refused.
-    #[error("no login: {0}")]
+    /// SASL authentication failed.
+    #[error("SASL authentication failed: {0}")]
     Login(String),
 }
 
-/// Turns a code into a result.
+/// Converts an error code to a result.
 pub(super) fn check(api: &'static str, code: i16) -> Result<(), LinkError> {
     if code == 0 { Ok(()) } else { Err(LinkError::Refused { api, code: ErrorCode::from(code) }) }
 }
 
-/// Whether the same request is to be sent again a little later.
+/// Returns whether the request should be retried after a backoff.
 pub(super) fn is_for_now(error: &LinkError) -> bool {
     use ErrorCode::{
         ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
@@ -80,7 +80,8 @@ pub(super) fn is_for_now(error: &LinkError) -> bool {
     )
 }
 
-/// Tries until it is not refused for now any more.
+/// Calls `attempt` until it succeeds, fails with an error that is not retriable, or reaches the
+/// attempt limit.
 pub(super) fn persistently<T>(
     mut attempt: impl FnMut() -> Result<T, LinkError>,
 ) -> Result<T, LinkError> {
@@ -96,17 +97,17 @@ pub(super) fn persistently<T>(
     }
 }
 
-/// Where a broker is, and how one gets in.
+/// The address of a broker and the client's security configuration.
 #[derive(Clone, Default)]
 pub(super) struct Address {
     pub(super) place: String,
     pub(super) entry: Entry,
 }
 
-/// A connection.
+/// A blocking connection to a broker.
 pub(super) struct Link {
     stream: Wire,
-    /// What has come and was not taken is `buffer[start..end]`.
+    /// The received bytes that have not been consumed are `buffer[start..end]`.
     buffer: Vec<u8>,
     start: usize,
     end: usize,
@@ -114,7 +115,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Connects, and gets in.
+    /// Connects, and performs the TLS handshake and SASL authentication if they are configured.
     pub(super) fn connect(address: &Address) -> Result<Self, LinkError> {
         let Address { place, entry } = address;
         let stream = TcpStream::connect(place)?;
@@ -139,17 +140,17 @@ impl Link {
         Self { stream, buffer: vec![0; BUFFER_BYTES], start: 0, end: 0, correlation_id: 0 }
     }
 
-    /// The other half of the same connection, for a thread that only reads.
+    /// Returns a second handle to the connection, for a thread that only reads.
     pub(super) fn reader(&self) -> Result<Self, LinkError> {
         Ok(Self::over(self.stream.try_clone()?))
     }
 
-    /// Sends a whole frame, its length included.
+    /// Sends a complete frame, including its length prefix.
     pub(super) fn send(&mut self, frame: &[u8]) -> Result<(), LinkError> {
         Ok(self.stream.write_all(frame)?)
     }
 
-    /// The next frame, without its length.
+    /// Receives the next frame, without its length prefix.
     pub(super) fn receive(&mut self) -> Result<Bytes, LinkError> {
         self.fill(PREFIX)?;
         let mut prefix = [0; PREFIX];
@@ -171,12 +172,12 @@ impl Link {
         Ok(frame.into())
     }
 
-    /// Makes room for answers that pass ([`Self::take`], [`Self::skip`]).
+    /// Enlarges the buffer for streaming responses with [`Self::take`] and [`Self::skip`].
     pub(super) fn expect_large(&mut self) {
         self.buffer.resize(PASSING_BYTES, 0);
     }
 
-    /// The next bytes of an answer that passes.
+    /// Reads the next `N` bytes of a streamed response.
     pub(super) fn take<const N: usize>(&mut self) -> Result<[u8; N], LinkError> {
         self.fill(N)?;
         let mut bytes = [0; N];
@@ -185,7 +186,7 @@ impl Link {
         Ok(bytes)
     }
 
-    /// Passes over so many bytes.
+    /// Skips `count` bytes.
     pub(super) fn skip(&mut self, mut count: usize) -> Result<(), LinkError> {
         while count > 0 {
             self.fill(1)?;
@@ -196,7 +197,7 @@ impl Link {
         Ok(())
     }
 
-    /// Reads until so many bytes are there, which the buffer must hold.
+    /// Reads until `bytes` bytes are buffered. They must fit in the buffer.
     fn fill(&mut self, bytes: usize) -> Result<(), LinkError> {
         if self.end - self.start >= bytes {
             return Ok(());
@@ -215,20 +216,20 @@ impl Link {
         Ok(())
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(super) fn call(&mut self, version: i16, request: &Request) -> Result<Response, LinkError> {
         self.post(version, request)?;
         self.answer(version, request)
     }
 
-    /// Sends a request; [`Self::answer`] waits for its answer.
+    /// Sends a request without waiting. Use [`Self::answer`] to receive the response.
     pub(super) fn post(&mut self, version: i16, request: &Request) -> Result<(), LinkError> {
         self.correlation_id += 1;
         let frame = client::encode_request(request, version, self.correlation_id, Some(CLIENT_ID))?;
         self.send(&frame)
     }
 
-    /// The answer to a request that was sent.
+    /// Receives the response to a request that was sent earlier.
     pub(super) fn answer(
         &mut self,
         version: i16,
@@ -240,5 +241,5 @@ impl Link {
     }
 }
 
-/// The client id of all the bench's requests.
+/// The client id of all benchmark requests.
 pub(super) const CLIENT_ID: &str = "verdict-bench";

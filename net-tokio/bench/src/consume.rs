@@ -1,4 +1,4 @@
-//! Consuming what is there already, again and again, of either isolation.
+//! The consume workload: repeatedly reads an existing topic at either isolation level.
 
 use std::time::Instant;
 
@@ -11,19 +11,20 @@ use super::workload::{Run, beside};
 use crate::connection::{Link, LinkError};
 use crate::produce_template::Load;
 
-/// Partitions of the topic.
+/// The number of partitions of the topic.
 const PARTITIONS: i32 = 8;
-/// A batch of the topic: 16 KiB.
+/// The batches of the topic, about 16 KiB each.
 const LOAD: Load = Load { records: 16, record_bytes: 1_000 };
-/// Transactions that are written before, and requests of each with a batch for each partition.
+/// The number of transactions that fill the topic, and of requests per transaction. Each request
+/// has one batch per partition.
 const TRANSACTIONS: u32 = 50;
 const REQUESTS: u32 = 20;
 
-/// How to consume.
+/// The parameters of the consume workload.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Consume {
     pub(super) isolation: Isolation,
-    /// Consumers, a connection each; partitions are shared out among them.
+    /// The number of consumers. Each has its own connection and a share of the partitions.
     pub(super) consumers: i32,
 }
 
@@ -41,7 +42,7 @@ impl Consume {
     }
 }
 
-/// A topic of committed transactions, 128 MB, written once for all runs.
+/// Returns a topic with 128 MB of committed transactions, which is written once for all runs.
 fn filled_topic(run: &mut Run<'_>) -> Result<String, LinkError> {
     let (topic, is_new) = run.shared_name("consume");
     if is_new {

@@ -1,7 +1,9 @@
-//! The core alone: how many requests one thread decides in a second, without sockets or a disk.
+//! Benchmarks the core without sockets or a disk: the number of requests that one thread handles
+//! per second.
 //!
-//! Only the time inside the node counts, because connections decode, check and encode beside it. Each
-//! request has a write of the journal to itself, where those of a busy broker share one.
+//! Only the time inside the node is measured, because in the server, connections decode, validate
+//! and encode concurrently with it. Each request gets its own journal write here, whereas the
+//! requests of a busy broker share one.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -22,10 +24,11 @@ use crate::connection::LinkError;
 use crate::produce_template::{Load, PRODUCE_VERSION, Template};
 
 const LOAD: Load = Load { records: 1, record_bytes: 100 };
-/// A round ends after so many records: the files are in memory.
+/// The maximum number of records per round, because the files are kept in memory.
 const RECORDS_MAX: u64 = 1_000_000;
 
-/// Name, partitions of a request, and the transactional id if each Produce is committed.
+/// The workloads: name, partitions per request, and the transactional id if each Produce is
+/// followed by a commit.
 const WORKLOADS: [(&str, i32, Option<&str>); 4] = [
     ("produce-100b-x1", 1, None),
     ("produce-100b-x1-12p", 12, None),
@@ -33,7 +36,7 @@ const WORKLOADS: [(&str, i32, Option<&str>); 4] = [
     ("transactions-1x20p", 20, Some("writer")),
 ];
 
-/// Writes a table of medians over so many rounds, of that time at most.
+/// Writes a table of the medians over `rounds` rounds, each lasting at most `time`.
 pub fn run(
     chosen: &Regex,
     rounds: u32,
@@ -50,13 +53,13 @@ pub fn run(
             (0..rounds.max(1)).map(|_| round(partitions, id, time)).collect::<Result<_, _>>();
         let (workload, address) = (name.to_owned(), "the core".to_owned());
         let times = times.map_err(|error| BenchError::Workload { workload, address, error })?;
-        let us = median(times).expect("there was a round");
+        let us = median(times).expect("at least one round ran");
         writeln!(out, "| {name} | {:.0} | {us:.2} |", 1e6 / us)?;
     }
     Ok(())
 }
 
-/// Microseconds inside a new node for one operation.
+/// Runs one round on a new node and returns the microseconds spent in the node per operation.
 fn round(partitions: i32, id: Option<&str>, time: Duration) -> Result<f64, LinkError> {
     let now = Now { at: Timestamp(1), wall_ms: verdict_transport::clock::wall_ms() };
     let node = &mut Machine::start(BrokerConfig::default(), Files::default(), now);

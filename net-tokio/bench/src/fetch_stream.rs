@@ -1,25 +1,27 @@
-//! A Fetch answer that is looked at while it passes: its codes and the headers of its batches. It is
-//! never in memory as a whole, so that the client costs little more than taking the bytes.
+//! A streaming parser for Fetch responses that reads only error codes and batch headers. The
+//! response is never held in memory as a whole, so the client does little more than receive the
+//! bytes.
 
 use verdict_core::batch::BatchHeader;
 
 use crate::connection::{Link, LinkError, check};
 
-/// The last Fetch version that names topics; the layout below is its.
+/// The last Fetch version that identifies topics by name. The parser implements this version's
+/// layout.
 pub(super) const FETCH_VERSION: i16 = 12;
 
-/// Bytes of an aborted transaction: producer id and first offset.
+/// The size of an aborted transaction entry: producer id and first offset.
 const ABORTED: usize = 16;
 
-/// A frame of which some has passed.
+/// A partly consumed Fetch response.
 struct Passing<'l> {
     link: &'l mut Link,
-    /// Bytes that are to come.
+    /// The number of bytes of the frame that have not been consumed.
     left: usize,
 }
 
-/// Reads the next answer to a Fetch, to its end even when it is refused. `see` gets each batch's
-/// header and its partition's index.
+/// Reads the next Fetch response to its end, even if it contains an error code. Calls `on_batch`
+/// with the partition index and header of each batch.
 pub(super) fn read_fetched(
     link: &mut Link,
     see: impl FnMut(i32, &BatchHeader) -> Result<(), LinkError>,
@@ -72,7 +74,7 @@ impl Passing<'_> {
             let header = BatchHeader::decode(&header).ok_or(LinkError::Unexpected)?;
             records -= BatchHeader::LENGTH;
             let payload = header.size().saturating_sub(BatchHeader::LENGTH);
-            // The last batch of Apache Kafka's answers may be cut short.
+            // Apache Kafka may truncate the last batch of a partition.
             if payload > records {
                 break;
             }
@@ -111,7 +113,7 @@ impl Passing<'_> {
         Err(LinkError::Unexpected)
     }
 
-    /// A compact length; null counts as none.
+    /// Reads a compact length. Null counts as 0.
     fn length(&mut self) -> Result<usize, LinkError> {
         Ok(self.varint()?.saturating_sub(1))
     }
@@ -142,7 +144,8 @@ mod tests {
     use crate::connection::Address;
     use crate::produce_template::{Load, batch};
 
-    /// Partitions of two topics, one with tags, one cut short as Apache Kafka does.
+    /// Returns a response for two topics. One partition has tagged fields, and one ends in a
+    /// truncated batch as in Apache Kafka.
     fn answer(error_code: i16) -> Bytes {
         let large = batch(Load { records: 3, record_bytes: 9_000 }, false);
         let small = batch(Load { records: 1, record_bytes: 10 }, false);
@@ -175,9 +178,9 @@ mod tests {
     }
 
     #[test]
-    fn every_whole_batch_is_seen_and_the_next_answer_begins_where_it_should() {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a listener");
-        let place = listener.local_addr().expect("its address").to_string();
+    fn parser_reports_complete_batches_and_consumes_each_response() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bind a listener");
+        let place = listener.local_addr().expect("local address").to_string();
         let sending = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("accepted");
             for code in [0, 6, 0] {
@@ -194,7 +197,7 @@ mod tests {
             if refused {
                 assert!(matches!(result, Err(LinkError::Refused { .. })));
             } else {
-                result.expect("an answer");
+                result.expect("valid response");
                 assert_eq!(seen, [(4, 3), (4, 1), (2, 1), (2, 3)]);
             }
         }

@@ -1,4 +1,5 @@
-//! The cost of one request as groups grow: each has a member, and each member commits in turn.
+//! Measures the cost of a request as the number of groups grows. Each group has one member, and the
+//! members commit offsets round-robin.
 
 use std::time::Instant;
 
@@ -19,14 +20,14 @@ use super::setup::{create_topic, find_group_coordinator};
 use super::workload::Run;
 use crate::connection::{Link, LinkError, check, persistently};
 
-/// The last versions in which a member needs no id to join with.
+/// The last versions in which a member can join without first obtaining a member id.
 const JOIN_GROUP: i16 = 3;
 const SYNC_GROUP: i16 = 2;
 const HEARTBEAT: i16 = 2;
 const OFFSET_COMMIT: i16 = 6;
-/// How long a member may be silent, in ms: longer than a bench.
+/// The session timeout in milliseconds, which is longer than a benchmark.
 const SESSION_TIMEOUT_MS: i32 = 300_000;
-/// A heartbeat after so many commits.
+/// The number of commits between heartbeats.
 const COMMITS_PER_HEARTBEAT: usize = 10;
 
 struct Member {
@@ -35,7 +36,7 @@ struct Member {
     generation: i32,
 }
 
-/// So many groups of one member, committing in turn over one connection.
+/// Runs `count` single-member groups that commit round-robin over one connection.
 pub(super) fn groups(run: &mut Run<'_>, count: i32) -> Result<Sample, LinkError> {
     let topic = run.name("groups");
     create_topic(&run.address, &topic, 1)?;
@@ -61,14 +62,15 @@ pub(super) fn groups(run: &mut Run<'_>, count: i32) -> Result<Sample, LinkError>
     })
 }
 
-/// A member for each group. Brokers wait for more members before they answer the first
-/// (`group.initial.rebalance.delay.ms`), so all of them join beside each other.
+/// Joins one member to each group. The coordinator delays the first JoinGroup response
+/// (`group.initial.rebalance.delay.ms`), so all members join concurrently.
 fn join_all(run: &Run<'_>, topic: &str, count: i32) -> Result<Vec<Member>, LinkError> {
     let mut links = Vec::new();
     for index in 0..count {
         let group = KafkaString::from(format!("{topic}-{index}"));
         let mut link = Link::connect(&run.address)?;
-        // Without an answer in between, connections would overrun the listener's queue.
+        // Wait for a response on each connection, or the connections would overflow the listen
+        // backlog.
         find_group_coordinator(&mut link, topic)?;
         send_join(&mut link, &group)?;
         links.push((group, link));
@@ -98,7 +100,7 @@ fn joined(link: &mut Link, group: KafkaString) -> Result<Member, LinkError> {
         return Err(LinkError::Unexpected);
     };
     let mut answer = Some(first);
-    // A coordinator that is still loading refuses for now.
+    // A coordinator that is still loading returns a retriable error.
     let answer = persistently(|| {
         let answer = match answer.take() {
             Some(answer) => answer,

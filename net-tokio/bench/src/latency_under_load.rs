@@ -1,7 +1,8 @@
-//! Latency at a steady pace, beside a writer of large batches that goes flat out.
+//! Measures latency at a fixed request rate while another producer writes large batches as fast as
+//! it can.
 //!
-//! Latencies and operations are those of the paced client. The bytes are the writer's, so that a
-//! broker cannot look good by starving it.
+//! The latencies and operations are those of the paced client. The bytes are those of the bulk
+//! producer, so that a broker cannot look good by starving it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,7 +15,7 @@ use super::workload::Run;
 use crate::connection::{Link, LinkError};
 use crate::produce_template::{Load, Template};
 
-/// The writer is that of `produce-1kb-x256`.
+/// The bulk producer has the parameters of `produce-1kb-x256`.
 const LOAD: Load = Load { records: 256, record_bytes: 1_000 };
 const CONNECTIONS: i32 = 2;
 
@@ -37,8 +38,8 @@ pub(super) fn run(paced: Paced, run: &Run<'_>) -> Result<Sample, LinkError> {
         over.store(true, Ordering::Relaxed);
         let mut sample = sample?;
         for writer in writers {
-            let written = writer.join().expect("a thread of the bench panicked")?;
-            // It began before the paced client did.
+            let written = writer.join().expect("a benchmark thread panicked")?;
+            // The bulk producer started earlier, so scale its bytes to the measured period.
             let share = sample.elapsed.div_duration_f64(written.elapsed).min(1.0);
             sample.bytes += (written.bytes as f64 * share) as u64;
         }

@@ -1,14 +1,17 @@
-//! `verdict bench`: how fast a broker is, beside another one, seen by a client that is lighter
-//! than both.
+//! `verdict bench`: measures one broker, or compares two, with a client that uses less CPU than
+//! either.
 //!
-//! It speaks raw requests over blocking sockets: requests are built once and patched ([`produce_template`]),
-//! answers are looked at for their codes and batch headers only, while they pass ([`fetch_stream`]). Brokers take turns in every round,
-//! so that what happens to the machine happens to both, and the table holds medians over rounds. A
-//! first round of each workload warms up and is not counted.
+//! The client sends raw requests over blocking sockets. Requests are built once and patched for
+//! each send (`produce_template`). Only the error codes and batch headers of responses are parsed,
+//! as they stream in (`fetch_stream`).
+//!
+//! The brokers alternate within each round, so that noise on the machine affects both equally. The
+//! table reports medians over the rounds. The first round of each workload is a warm-up and is not
+//! counted.
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "a bench is about real time, and its threads wait as a client's do"
+    reason = "a benchmark measures real time, and its threads block as a client's do"
 )]
 
 mod catalog;
@@ -53,62 +56,62 @@ use self::workload::Run;
 pub struct Target {
     /// Its address, `HOST:PORT`.
     pub address: String,
-    /// Its process on this machine, for processor time and memory.
+    /// The broker's process id on this machine, used to measure CPU time and memory.
     pub pid: Option<u32>,
 }
 
-/// What to do.
+/// The configuration of a benchmark.
 #[derive(Clone, Debug)]
 pub struct Bench {
-    /// The brokers, one or two.
+    /// The one or two brokers to measure.
     pub targets: Vec<Target>,
-    /// Rounds that count.
+    /// The number of measured rounds.
     pub rounds: u32,
-    /// Length of a round of one workload at one broker, in ms.
+    /// The duration of one round of one workload on one broker, in milliseconds.
     pub round_ms: u64,
-    /// Which workloads.
+    /// Selects workloads by name.
     pub workloads: Regex,
-    /// Differs from bench to bench, so that topics do.
+    /// A value that is unique to this benchmark and is used in topic names.
     pub tag: u64,
 }
 
-/// Why a bench ends early.
+/// An error that ends a benchmark.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
-    /// No workload has such a name.
-    #[error("no workload matches; there are: {0}")]
+    /// No workload matches the pattern. Contains the available names.
+    #[error("no workload matches the pattern; available workloads: {0}")]
     NoWorkload(String),
     /// A workload failed.
-    #[error("{workload} at {address}: {error}")]
+    #[error("workload {workload} failed on {address}: {error}")]
     Workload {
-        /// Which.
+        /// The name of the workload.
         workload: String,
-        /// Where.
+        /// The address of the broker.
         address: String,
-        /// Why.
+        /// The cause.
         error: LinkError,
     },
-    /// Nobody takes the results.
+    /// Writing the results failed.
     #[error("cannot write the results: {0}")]
     Output(#[from] io::Error),
 }
 
-/// Names of the brokers in the table.
+/// The labels of the brokers in the table.
 const NAMES: [&str; 2] = ["A", "B"];
 
 impl Bench {
-    /// Runs all of it; rows are written as they come.
+    /// Runs the selected workloads and writes each row as soon as it is measured.
     ///
     /// # Errors
-    /// When a workload fails or `out` does.
+    /// Fails if a workload fails or `out` cannot be written.
     pub fn run(&self, out: &mut impl Write) -> Result<(), BenchError> {
         self.run_by(&Entry::default(), out)
     }
 
-    /// The same at brokers that ask for encryption or a login.
+    /// Like [`Self::run`], for brokers that require TLS or SASL.
     ///
     /// # Errors
-    /// As [`Self::run`].
+    /// See [`Self::run`].
     pub fn run_by(&self, entry: &Entry, out: &mut impl Write) -> Result<(), BenchError> {
         let workloads = self.chosen()?;
         let mut prepared = vec![BTreeSet::new(); self.targets.len()];
@@ -154,7 +157,7 @@ impl Bench {
         let mut rounds = vec![Vec::new(); self.targets.len()];
         for round in 0..=self.rounds {
             for place in 0..self.targets.len() {
-                // Who goes first changes from round to round.
+                // Alternate the order of the brokers between rounds.
                 let last = self.targets.len() - 1;
                 let index = if round % 2 == 0 { place } else { last - place };
                 let target = &self.targets[index];

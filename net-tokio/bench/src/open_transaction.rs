@@ -1,5 +1,5 @@
-//! Producing past a transaction that stays open: its partitions' last stable offset stands still,
-//! the consumers of committed records wait, the others read on.
+//! Produces while a transaction stays open. The last stable offset does not advance, so
+//! `read_committed` consumers wait while `read_uncommitted` consumers continue.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -15,14 +15,15 @@ use super::workload::Run;
 use crate::connection::{Link, LinkError};
 use crate::produce_template::{Load, Template};
 
-/// What is produced: 16 records of 1 kB a batch.
+/// Batches of 16 records of 1 kB.
 const LOAD: Load = Load { records: 16, record_bytes: 1_000 };
-/// Partitions, all of them in the open transaction.
+/// The number of partitions, all of which are in the open transaction.
 const PARTITIONS: i32 = 8;
-/// Consumers that wait behind the open transaction.
+/// The number of consumers that the open transaction blocks.
 const WAITING: u32 = 4;
 
-/// One producer flat out, one consumer that keeps up, some that wait, one open transaction.
+/// Runs one unthrottled producer, one consumer that keeps up, several blocked consumers and one
+/// open transaction.
 pub(super) fn run(run: &Run<'_>) -> Result<Sample, LinkError> {
     let topic = run.name("mixed");
     let mut link = Link::connect(&run.address)?;
@@ -57,7 +58,7 @@ pub(super) fn run(run: &Run<'_>) -> Result<Sample, LinkError> {
             let sample = flat_out(&mut link, template, identity, end);
             over.store(true, Ordering::Relaxed);
             for thread in reading {
-                thread.join().expect("a thread of the bench panicked")?;
+                thread.join().expect("a benchmark thread panicked")?;
             }
             sample
         })

@@ -1,7 +1,7 @@
-//! Latency at a steady pace, far below what a broker can do.
+//! Measures latency at a fixed request rate, far below the broker's capacity.
 //!
-//! Each operation has a time at which it is to begin, and its latency counts from there, whether
-//! or not the client or the broker was late: coordinated omission does not flatter.
+//! Latency is measured from each operation's scheduled start time, even if the client or the broker
+//! was late. This avoids coordinated omission.
 
 use std::sync::mpsc;
 use std::thread;
@@ -21,18 +21,18 @@ use crate::produce_template::{Identity, Load, Template};
 /// One record of 1 kB.
 const LOAD: Load = Load { records: 1, record_bytes: 1_000 };
 
-/// What is done at the pace.
+/// The operation to run at a fixed rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Paced {
-    /// A Produce; its latency ends with its answer.
+    /// A Produce request, measured until its response.
     Produce { per_second: u32 },
-    /// The same; its latency ends when a consumer has it.
+    /// A Produce request, measured until a consumer receives the record.
     EndToEnd { per_second: u32 },
-    /// A transaction over so many partitions, from its Produce to the answer to its commit.
+    /// A transaction, measured from its Produce request to the response to its commit.
     Transaction { per_second: u32, partitions: i32 },
 }
 
-/// Times at a steady pace.
+/// A schedule of evenly spaced start times.
 struct Pace {
     next: Instant,
     step: Duration,
@@ -43,7 +43,8 @@ impl Pace {
         Self { next: Instant::now(), step: Duration::from_secs(1) / per_second.max(1) }
     }
 
-    /// Waits for the next time and returns it; at once when it has passed.
+    /// Sleeps until the next scheduled time and returns it. Returns immediately if that time has
+    /// passed.
     fn wait(&mut self) -> Instant {
         self.next += self.step;
         thread::sleep(self.next.saturating_duration_since(Instant::now()));
@@ -100,12 +101,12 @@ struct Sender {
 }
 
 impl Sender {
-    /// Sends at the pace, and tells the intended time of each request before it goes.
+    /// Sends requests at the fixed rate. Sends each request's scheduled time to `listeners` first.
     fn run(mut self, end: Instant, told: &[mpsc::Sender<Instant>]) -> Result<(), LinkError> {
         let (mut pace, mut sequence) = (Pace::new(self.per_second), 0);
         while Instant::now() < end {
             let intended = pace.wait();
-            // A receiver is gone only when it failed, which is what will be reported.
+            // A receiver is gone only if its thread failed, and that error is reported instead.
             if told.iter().any(|told| told.send(intended).is_err()) {
                 break;
             }
@@ -128,7 +129,7 @@ fn until_answered(sender: Sender, mut answers: Link, end: Instant) -> Result<Sam
             sample.operations += 1;
         }
         sample.elapsed = begin.elapsed();
-        sending.join().expect("a thread of the bench panicked")?;
+        sending.join().expect("a benchmark thread panicked")?;
         Ok(sample)
     })
 }
@@ -154,14 +155,14 @@ fn until_consumed(
                 sample.took(intended);
                 sample.operations += 1;
             }
-            // What was sent last is there long before a fetch has waited in vain.
+            // The last record arrives long before a fetch times out empty.
             if Instant::now() >= end && got.batches == 0 {
                 break;
             }
         }
         sample.elapsed = begin.elapsed();
-        sending.join().expect("a thread of the bench panicked")?;
-        answering.join().expect("a thread of the bench panicked")?;
+        sending.join().expect("a benchmark thread panicked")?;
+        answering.join().expect("a benchmark thread panicked")?;
         Ok(sample)
     })
 }

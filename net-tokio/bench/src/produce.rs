@@ -1,4 +1,5 @@
-//! Idempotent produce, flat out: few connections, many requests in flight.
+//! The idempotent produce workload at maximum throughput, with few connections and several requests
+//! in flight on each.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -12,17 +13,17 @@ use super::workload::{Run, beside};
 use crate::connection::{Link, LinkError, check};
 use crate::produce_template::{Identity, Load, PRODUCE, PRODUCE_VERSION, Template};
 
-/// Requests of a connection that are in flight.
+/// The number of requests in flight per connection.
 pub(super) const IN_FLIGHT: usize = 5;
 
-/// How to produce.
+/// The parameters of the produce workload.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Produce {
-    /// Connections, each with a producer and a request for partitions of its own.
+    /// The number of connections. Each has its own producer and its own partitions.
     pub(super) connections: i32,
-    /// Partitions of one request.
+    /// The number of partitions per request.
     pub(super) partitions: i32,
-    /// The batches.
+    /// The size of the batches.
     pub(super) load: Load,
 }
 
@@ -41,17 +42,17 @@ impl Produce {
     }
 }
 
-/// What one of the requests that are sent in turn is made of.
+/// The state of one of the producers that send round-robin.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
-    /// Which template.
+    /// The index of the request template.
     pub(super) template: usize,
     pub(super) identity: Identity,
-    /// Sequence of its next batches.
+    /// The base sequence of the next batches.
     pub(super) sequence: i32,
 }
 
-/// Sends from one template as one producer until the time is over.
+/// Sends one template as one producer, as fast as possible, until `end`.
 pub(super) fn flat_out(
     link: &mut Link,
     template: Template,
@@ -62,8 +63,8 @@ pub(super) fn flat_out(
     in_turn(link, &mut [template], &mut source, IN_FLIGHT, |_| Instant::now() >= end)
 }
 
-/// Sends from each source in turn until it `is_over`, which is asked with the number of requests
-/// sent so far, and then waits for what is in flight.
+/// Sends requests round-robin from `sources` until `is_over` returns true for the number sent so
+/// far. Then waits for the requests in flight.
 pub(super) fn in_turn(
     link: &mut Link,
     templates: &mut [Template],
@@ -97,13 +98,13 @@ pub(super) fn in_turn(
     Ok(sample)
 }
 
-/// Takes in the answer to a Produce.
+/// Receives a Produce response and checks it for errors.
 pub(super) fn produced(link: &mut Link) -> Result<(), LinkError> {
     let (_, response) = client::decode_response(PRODUCE, PRODUCE_VERSION, link.receive()?)?;
     all_taken(response)
 }
 
-/// Whether every partition of a Produce has taken its batch.
+/// Checks that no partition of a Produce response has an error.
 pub(super) fn all_taken(response: Response) -> Result<(), LinkError> {
     let Response::Produce(ProduceResponseData { responses, .. }) = response else {
         return Err(LinkError::Unexpected);

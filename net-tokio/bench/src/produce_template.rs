@@ -1,8 +1,8 @@
 //! Produce requests that are built once and patched for each send.
 //!
-//! What changes from send to send lies at fixed places: the correlation id, and in each batch the
-//! producer's id, epoch and sequence with the checksum over them. All batches of a request hold
-//! the same records, so one checksum serves all of them, and no record is looked at again.
+//! The fields that change are at fixed positions: the correlation id, and each batch's producer id,
+//! epoch, base sequence and CRC. All batches of a request contain the same records, so the CRC is
+//! computed once per request and the records are not encoded again.
 
 use bytes::Bytes;
 use kacrab_protocol::KafkaString;
@@ -12,29 +12,30 @@ use verdict_core::wire::client;
 
 use crate::connection::{CLIENT_ID, LinkError};
 
-/// Produce by topic name, with the transaction's partitions added by it (KIP-890).
+/// The Produce version that identifies topics by name and adds partitions to the transaction
+/// implicitly (KIP-890).
 pub(super) const PRODUCE_VERSION: i16 = 12;
 /// The API key of Produce.
 pub(super) const PRODUCE: i16 = 0;
 
-/// Where the correlation id is in a frame.
+/// The position of the correlation id in a frame.
 const CORRELATION_ID_AT: usize = 8;
-/// Where things are in a batch.
+/// The positions of fields in a batch.
 const CRC_AT: usize = 17;
 const PRODUCER_ID_AT: usize = 43;
 const PRODUCER_EPOCH_AT: usize = 51;
 const BASE_SEQUENCE_AT: usize = 53;
 
-/// What the batches of a request hold.
+/// The size of the batches in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Load {
-    /// Records of a batch.
+    /// The number of records per batch.
     pub(super) records: u32,
-    /// Bytes of each record's value.
+    /// The size of each record's value in bytes.
     pub(super) record_bytes: usize,
 }
 
-/// Who produces.
+/// A producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) producer_id: i64,
@@ -44,14 +45,14 @@ pub(super) struct Identity {
 /// A Produce request that is patched in place.
 pub(super) struct Template {
     frame: Vec<u8>,
-    /// Where the batches begin.
+    /// The position of each batch in the frame.
     batches: Vec<usize>,
     batch_bytes: usize,
     load: Load,
 }
 
 impl Template {
-    /// A request with one batch for each of these partitions.
+    /// Builds a request with one batch for each partition.
     pub(super) fn new(
         topic: &str,
         partitions: &[i32],
@@ -75,7 +76,7 @@ impl Template {
         let (mut batches, mut from) = (Vec::with_capacity(partitions.len()), 0);
         for _ in partitions {
             let found = frame[from..].windows(head.len()).position(|window| window == head);
-            let at = from + found.expect("an encoded request holds its batches as they are");
+            let at = from + found.expect("the encoded request contains its batches unchanged");
             batches.push(at);
             from = at + batch.len();
         }
@@ -107,29 +108,29 @@ impl Template {
         self.frame[at..at + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// The sequence after one send; wraps to 0 after 2147483647.
+    /// Returns the base sequence of the next request. It wraps to 0 after 2147483647.
     pub(super) fn next_sequence(&self, base_sequence: i32) -> i32 {
         base_sequence.wrapping_add(self.load.records.cast_signed()) & i32::MAX
     }
 
-    /// Records of one send.
+    /// Returns the number of records per request.
     pub(super) fn records(&self) -> u64 {
         u64::from(self.load.records) * self.batches.len() as u64
     }
 
-    /// Bytes of record batches of one send.
+    /// Returns the size of the record batches per request.
     pub(super) fn bytes(&self) -> u64 {
         (self.batch_bytes * self.batches.len()) as u64
     }
 }
 
-/// A batch as a producer sends it.
+/// Builds a batch as a producer would send it.
 pub(super) fn batch(load: Load, transactional: bool) -> Bytes {
     let mut builder = BatchBuilder::new(now_ms()).producer(0, 0, 0);
     if transactional {
         builder = builder.transactional();
     }
-    // No codec is asked for, but a disk or a file system may compress: let it not be too easy.
+    // The batch is uncompressed, but a disk or file system may compress it, so use random data.
     let mut random = fastrand::Rng::with_seed(1);
     let mut value = vec![0; load.record_bytes];
     for _ in 0..load.records {
@@ -152,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_patched_request_passes_the_brokers_own_checks() {
+    fn patched_request_passes_broker_validation() {
         let load = Load { records: 3, record_bytes: 10 };
         let mut template = Template::new("t", &[0, 1, 5], load, Some("tx")).expect("encodable");
         assert_eq!(template.records(), 9);
@@ -161,7 +162,9 @@ mod tests {
             let frame = Bytes::copy_from_slice(template.frame(9, identity, sequence));
             let decoded = decode_request(frame.slice(4..), &Limits::default()).expect("readable");
             assert_eq!(decoded.header.correlation_id, 9);
-            let Request::Produce(produce) = decoded.request else { panic!("a Produce") };
+            let Request::Produce(produce) = decoded.request else {
+                panic!("expected a Produce request")
+            };
             let sets: Vec<_> = produce.topics.iter().flat_map(|topic| &topic.partitions).collect();
             assert_eq!(sets.iter().map(|(index, _)| *index).collect::<Vec<_>>(), [0, 1, 5]);
             for (_, set) in sets {

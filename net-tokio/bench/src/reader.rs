@@ -1,4 +1,4 @@
-//! A consumer of some partitions that looks at batch headers and at nothing in them.
+//! A consumer that reads only batch headers.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::FetchRequestData;
@@ -9,25 +9,25 @@ use verdict_core::wire::Request;
 use crate::connection::{Link, LinkError};
 use crate::fetch_stream::{FETCH_VERSION, read_fetched};
 
-/// How an answer is asked for.
+/// The parameters of a Fetch request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wish {
     pub(super) isolation: Isolation,
-    /// How long to wait for a first byte, in ms.
+    /// The maximum time to wait for data, in milliseconds.
     pub(super) max_wait_ms: i32,
-    /// Bytes of one partition, and of the whole answer.
+    /// The size limits for one partition and for the whole response.
     pub(super) partition_max_bytes: i32,
     pub(super) max_bytes: i32,
 }
 
 impl Wish {
-    /// As Apache Kafka's consumer asks.
+    /// Returns the defaults of Apache Kafka's consumer.
     pub(super) const fn usual(isolation: Isolation) -> Self {
         Self { isolation, max_wait_ms: 500, partition_max_bytes: 1 << 20, max_bytes: 50 << 20 }
     }
 }
 
-/// What an answer held.
+/// The amount of data in a Fetch response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Got {
     pub(super) batches: u64,
@@ -35,17 +35,17 @@ pub(super) struct Got {
     pub(super) bytes: u64,
 }
 
-/// A consumer and where it is.
+/// A consumer and its positions.
 pub(super) struct Reader {
     link: Link,
     topic: String,
-    /// Next offset of each partition.
+    /// The next offset of each partition.
     offsets: Vec<(i32, i64)>,
     wish: Wish,
 }
 
 impl Reader {
-    /// A consumer at the start of each of these partitions.
+    /// Creates a consumer at offset 0 of each partition.
     pub(super) fn new(
         mut link: Link,
         topic: &str,
@@ -57,19 +57,19 @@ impl Reader {
         Self { link, topic: topic.to_owned(), offsets, wish }
     }
 
-    /// Goes back to the start.
+    /// Resets all positions to offset 0.
     pub(super) fn rewind(&mut self) {
         for (_, offset) in &mut self.offsets {
             *offset = 0;
         }
     }
 
-    /// Next offset of each partition.
+    /// Returns the next offset of each partition.
     pub(super) fn offsets(&self) -> &[(i32, i64)] {
         &self.offsets
     }
 
-    /// One fetch, and on behind what it brought. Control batches are not counted.
+    /// Fetches once and advances the positions. Control batches count only towards the bytes.
     pub(super) fn fetch(&mut self) -> Result<Got, LinkError> {
         self.link.post(FETCH_VERSION, &Request::Fetch(self.request()))?;
         let (mut got, offsets) = (Got::default(), &mut self.offsets);
@@ -77,7 +77,7 @@ impl Reader {
             let position = offsets.iter_mut().find(|(index, _)| *index == partition);
             let (_, offset) = position.ok_or(LinkError::Unexpected)?;
             let next = header.last_offset() + 1;
-            // A batch may have begun before what was asked for.
+            // A batch may start before the requested offset.
             if next > *offset {
                 *offset = next;
                 got.bytes += header.size() as u64;

@@ -1,4 +1,4 @@
-//! Medians over rounds, as a table in Markdown.
+//! Computes medians over rounds and formats them as a Markdown table.
 
 use std::fmt::Write;
 
@@ -6,7 +6,7 @@ use verdict_server::metrics::process::Usage;
 
 use super::sample::Sample;
 
-/// What one round of a workload at one broker brought.
+/// The result of one round of a workload on one broker.
 #[derive(Clone, Debug)]
 pub(super) struct Round {
     pub(super) sample: Sample,
@@ -14,27 +14,27 @@ pub(super) struct Round {
     pub(super) used_here: Option<Usage>,
 }
 
-/// The figures of a workload at one broker.
+/// The results of a workload on one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Figures {
-    /// Operations in a second.
+    /// Operations per second.
     pub(super) rate: f64,
-    /// MB (10^6) of record batches in a second.
+    /// Throughput of record batches in MB (10^6 bytes) per second.
     pub(super) mb_per_second: f64,
-    /// Latencies in ms.
+    /// Latency percentiles in milliseconds.
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
     pub(super) p999_ms: f64,
-    /// Processor time of the broker for one operation, in µs.
+    /// The broker's CPU time per operation, in microseconds.
     pub(super) cpu_us: Option<f64>,
-    /// Processor time of the bench for one operation, in µs.
+    /// The benchmark client's CPU time per operation, in microseconds.
     pub(super) own_cpu_us: Option<f64>,
-    /// Resident memory of the broker at the end, in MiB.
+    /// The broker's resident memory at the end, in MiB.
     pub(super) resident_mib: Option<f64>,
 }
 
 impl Figures {
-    /// The medians of some rounds, each figure for itself.
+    /// Computes the median of each metric over the rounds.
     pub(super) fn median(rounds: &[Round]) -> Self {
         let each = |figure: &dyn Fn(&Round) -> Option<f64>| {
             median(rounds.iter().filter_map(figure).collect())
@@ -71,14 +71,14 @@ pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(if values.len() % 2 == 1 { upper } else { (values[middle - 1] + upper) / 2.0 })
 }
 
-/// The head of the table.
+/// Returns the table header.
 pub(super) fn head() -> String {
     "| workload | broker | per second | MB/s | p50 ms | p99 ms | p99.9 ms | broker µs/op | \
      bench µs/op | MiB |\n|---|---|---:|---:|---:|---:|---:|---:|---:|---:|"
         .to_owned()
 }
 
-/// One row of the table.
+/// Formats one row of the table.
 pub(super) fn row(workload: &str, broker: &str, figures: &Figures) -> String {
     let mut row = format!("| {workload} | {broker} |");
     for (value, digits) in [
@@ -96,8 +96,8 @@ pub(super) fn row(workload: &str, broker: &str, figures: &Figures) -> String {
     row
 }
 
-/// What the first broker has for what the second has: more is better for the rate, less for
-/// everything else.
+/// Formats the ratios of the first broker's results to the second's. Higher is better for
+/// throughput, and lower is better for everything else.
 pub(super) fn ratio_row(workload: &str, first: &Figures, second: &Figures) -> String {
     let ratio = |of: &dyn Fn(&Figures) -> Option<f64>| {
         let (first, second) = (of(first)?, of(second)?);
@@ -122,7 +122,10 @@ pub(super) fn ratio_row(workload: &str, first: &Figures, second: &Figures) -> St
 
 fn cell(row: &mut String, value: Option<f64>, digits: usize) {
     match value {
-        Some(value) => write!(row, " {value:.digits$} |").unwrap_or(()),
+        Some(value) => {
+            // Writing to a `String` cannot fail.
+            let _ = write!(row, " {value:.digits$} |");
+        }
         None => row.push_str(" |"),
     }
 }
@@ -134,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_of_an_even_number_lies_between_the_middle_two() {
+    fn median_of_even_count_averages_the_middle_values() {
         for (values, expected) in [
             (vec![], None),
             (vec![3.0], Some(3.0)),
@@ -146,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_cannot_be_looked_at_leaves_its_cells_empty() {
+    fn cells_are_empty_without_process_usage() {
         let elapsed = Duration::from_secs(2);
         let mut sample = Sample { operations: 10, bytes: 4_000_000, elapsed, ..Sample::default() };
         sample.latency_us.saturating_record(1_500);

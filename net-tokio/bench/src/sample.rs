@@ -1,26 +1,26 @@
-//! What one run of a workload brings.
+//! The measurements of one run of a workload.
 
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-/// Largest latency that is told apart, in µs.
+/// The largest latency that the histogram records, in microseconds.
 const LATENCY_MAX_US: u64 = 60_000_000;
-/// Significant digits of a latency.
+/// The precision of the histogram in significant digits.
 const LATENCY_DIGITS: u8 = 3;
 
-/// Counts and latencies of a run.
+/// The counts and latencies of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
-    /// Requests, commits, or whatever the workload counts.
+    /// The number of operations, such as requests or commits.
     pub(super) operations: u64,
-    /// Records.
+    /// The number of records.
     pub(super) records: u64,
-    /// Bytes of record batches.
+    /// The total size of the record batches.
     pub(super) bytes: u64,
-    /// How long it took.
+    /// The duration of the run.
     pub(super) elapsed: Duration,
-    /// Latencies in µs.
+    /// Latencies in microseconds.
     pub(super) latency_us: Histogram<u64>,
 }
 
@@ -32,19 +32,19 @@ impl Default for Sample {
             records: 0,
             bytes: 0,
             elapsed: Duration::ZERO,
-            latency_us: latency_us.expect("three digits up to a minute are a legal histogram"),
+            latency_us: latency_us.expect("the histogram parameters are valid"),
         }
     }
 }
 
 impl Sample {
-    /// Notes how long something took that began at `since`.
+    /// Records the latency of an operation that started at `since`.
     pub(super) fn took(&mut self, since: Instant) {
         let us = u64::try_from(since.elapsed().as_micros()).unwrap_or(LATENCY_MAX_US);
         self.latency_us.saturating_record(us.min(LATENCY_MAX_US));
     }
 
-    /// Adds what a thread that ran beside this one brings; the longer of both times counts.
+    /// Merges the sample of a concurrent thread. The duration is the longer of the two.
     pub(super) fn beside(mut self, other: &Self) -> Self {
         self.operations += other.operations;
         self.records += other.records;

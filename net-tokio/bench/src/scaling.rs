@@ -1,4 +1,5 @@
-//! The cost of one request as something else grows: partitions, producers, connections, groups.
+//! Measures the cost of a request as the number of partitions, producers, connections or groups
+//! grows.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -12,28 +13,28 @@ use super::workload::Run;
 use crate::connection::{Link, LinkError};
 use crate::produce_template::{Identity, Load, Template};
 
-/// One record of 100 bytes: what a request costs by itself.
+/// One record of 100 bytes, so that the per-request overhead dominates.
 const LOAD: Load = Load { records: 1, record_bytes: 100 };
-/// Requests in flight.
+/// The number of requests in flight.
 const IN_FLIGHT: usize = 5;
-/// Requests of the paced producer in a second.
+/// The request rate of the paced producer.
 const PACE_PER_SECOND: u32 = 200;
-/// The first producer id that is made up; brokers take ids they have not given out.
+/// The first synthetic producer id. Brokers accept ids that they have not allocated.
 const FIRST_PRODUCER_ID: i64 = 1_000_000_000;
 
-/// What grows.
+/// The dimension that grows, and its size.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Growth {
-    /// So many partitions, written in turn.
+    /// Partitions that are written round-robin.
     Partitions(i32),
-    /// So many producers of one partition, writing in turn.
+    /// Producers that write to one partition round-robin.
     Producers(i32),
-    /// So many connections, a request in flight each.
+    /// Connections with one request in flight each.
     Connections(i32),
-    /// So many groups, each with a member that commits in turn.
+    /// Single-member groups that commit round-robin.
     Groups(i32),
-    /// So many partitions are written once; then a paced producer sees what their checkpoint, or
-    /// whatever the broker does for them in the background, costs others.
+    /// Partitions that are written once. A paced producer then measures the latency impact of their
+    /// checkpoint or other background work.
     PacedBehind(i32),
 }
 
@@ -61,7 +62,7 @@ fn paced_behind(run: &mut Run<'_>, count: i32) -> Result<Sample, LinkError> {
     Paced::Produce { per_second: PACE_PER_SECOND }.run(run)
 }
 
-/// So many partitions, and what is to be sent to each.
+/// Creates `count` partitions and a request for each.
 fn prepare(run: &mut Run<'_>, count: i32) -> Result<(Link, Vec<Template>, Vec<Source>), LinkError> {
     let (topic, is_new) = run.shared_name(&format!("partitions-{count}"));
     let mut link = Link::connect(&run.address)?;
@@ -91,7 +92,7 @@ fn producers(run: &Run<'_>, count: i32) -> Result<Sample, LinkError> {
     measure(run, &mut link, &mut template, &mut sources)
 }
 
-/// Once over all sources, so that everything is known, and then for the time of the run.
+/// Sends once from every source to warm up the broker's state, and then measures.
 fn measure(
     run: &Run<'_>,
     link: &mut Link,
@@ -103,7 +104,8 @@ fn measure(
     run.measured(|end| in_turn(link, templates, sources, IN_FLIGHT, |_| Instant::now() >= end))
 }
 
-/// One thread serves all of them in turn: thousands of threads would not have begun when the round ends.
+/// One thread serves all connections round-robin, because thousands of threads would not all start
+/// before the round ends.
 fn connections(run: &Run<'_>, count: i32) -> Result<Sample, LinkError> {
     let topic = run.name("connections");
     create_topic(&run.address, &topic, 1)?;
@@ -114,7 +116,7 @@ fn connections(run: &Run<'_>, count: i32) -> Result<Sample, LinkError> {
         let identity = init_producer(&mut link, None)?;
         turns.push_back((link, identity, 0, None));
     }
-    // Closing them is not measured.
+    // Keep finished connections open, so that closing them is not measured.
     let mut done = Vec::new();
     run.measured(|end| {
         let (began, mut sample) = (Instant::now(), Sample::default());

@@ -1,4 +1,4 @@
-//! What workloads need before they begin: topics, coordinators, producers.
+//! Setup for workloads: creates topics, finds coordinators and initializes producers.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{
@@ -13,16 +13,17 @@ use super::reader::{Reader, Wish};
 use crate::connection::{Address, Link, LinkError, check, persistently};
 use crate::produce_template::Identity;
 
-/// `FindCoordinator`'s kinds of key.
+/// The key types of FindCoordinator.
 const GROUP: i8 = 0;
 pub(super) const TRANSACTION: i8 = 1;
-/// How long a transaction may be open, in ms.
+/// The transaction timeout in milliseconds.
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
-/// Partitions of one request: Apache Kafka writes 10,000 records for one at most.
+/// The number of partitions to create per request. Apache Kafka writes at most 10,000 metadata
+/// records for one request.
 const PARTITIONS_AT_ONCE: i32 = 5_000;
 
-/// Creates a topic and waits until its partitions are led: the metadata know of a leader some time
-/// before Apache Kafka's broker knows that it is the one.
+/// Creates a topic and waits until all its partitions can be fetched. In Apache Kafka, the metadata
+/// names a leader some time before that broker has become the leader.
 pub(super) fn create_topic(
     address: &Address,
     topic: &str,
@@ -90,12 +91,12 @@ fn led(link: &mut Link, topic: &str, partitions: i32) -> Result<(), LinkError> {
     Ok(())
 }
 
-/// Waits until there is a coordinator for a transactional id.
+/// Waits until a transactional id has a coordinator.
 pub(super) fn find_transaction_coordinator(link: &mut Link, id: &str) -> Result<(), LinkError> {
     find_coordinator(link, id, TRANSACTION)
 }
 
-/// Waits until there is a coordinator for a group.
+/// Waits until a group has a coordinator.
 pub(super) fn find_group_coordinator(link: &mut Link, group: &str) -> Result<(), LinkError> {
     find_coordinator(link, group, GROUP)
 }
@@ -118,7 +119,7 @@ pub(super) fn coordinator_request(key: &str, kind: i8) -> Request {
     Request::FindCoordinator(data)
 }
 
-/// A producer, transactional when it has an id.
+/// Initializes a producer, which is transactional if `transactional_id` is set.
 pub(super) fn init_producer(
     link: &mut Link,
     transactional_id: Option<&str>,
@@ -139,7 +140,7 @@ pub(super) fn init_request(transactional_id: Option<&str>) -> Request {
     Request::InitProducerId(data)
 }
 
-/// Who a producer is from here on, by the answer to its InitProducerId or its EndTxn.
+/// Extracts the producer id and epoch from an InitProducerId or EndTxn response.
 pub(super) fn identity_of(response: Response) -> Result<Identity, LinkError> {
     let (api, code, producer_id, producer_epoch) = match response {
         Response::InitProducerId(it) => {

@@ -1,5 +1,5 @@
-//! The bytes of a bench's connection, plain or encrypted. Both kinds can be split into a half that
-//! writes and one that reads, on threads of their own.
+//! A blocking plaintext or TLS socket. Either kind can be cloned, so that one thread writes while
+//! another reads.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -8,29 +8,29 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 
-/// What is taken from the socket at once.
+/// The size of the buffer for encrypted input.
 const RAW_BYTES: usize = 64 * 1024;
 
-/// One of the two.
+/// A plaintext or TLS socket.
 pub(super) enum Wire {
     Plain(TcpStream),
     Encrypted(Encrypted),
 }
 
-/// An encrypted one. Nobody holds the session while it waits for the socket.
+/// A TLS socket. The session lock is never held while blocking on the socket.
 pub(super) struct Encrypted {
     stream: TcpStream,
     session: Arc<Mutex<ClientConnection>>,
-    /// What has come and the session has not taken is `raw[start..end]`.
+    /// The received bytes that the session has not consumed are `raw[start..end]`.
     raw: Vec<u8>,
     start: usize,
     end: usize,
-    /// What is to be sent next.
+    /// The buffer for encrypted output.
     out: Vec<u8>,
 }
 
 impl Wire {
-    /// Makes a connection an encrypted one.
+    /// Performs the TLS handshake on a connection.
     pub(super) fn encrypt(
         mut stream: TcpStream,
         host: String,
@@ -90,7 +90,7 @@ impl Encrypted {
                 read => return read,
             }
             if self.start < self.end {
-                // It takes no more than what it has room for once that is decrypted.
+                // The session consumes only as much as it can buffer after decryption.
                 self.start += session.read_tls(&mut &self.raw[self.start..self.end])?;
                 session.process_new_packets().map_err(io::Error::other)?;
                 continue;

@@ -1,4 +1,5 @@
-//! Transactions, flat out: each producer writes to its partitions, commits, and begins anew.
+//! The transaction workload at maximum throughput: each producer repeatedly writes to its
+//! partitions and commits.
 
 use std::time::Instant;
 
@@ -13,17 +14,17 @@ use super::workload::{Run, beside};
 use crate::connection::{Link, LinkError, persistently};
 use crate::produce_template::{Identity, Load, Template};
 
-/// EndTxn with a new epoch in its answer (KIP-890).
+/// The EndTxn version whose response contains the new epoch (KIP-890).
 pub(super) const END_TXN_VERSION: i16 = 5;
 
-/// How to write transactions.
+/// The parameters of the transaction workload.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transactions {
-    /// Producers, a connection each.
+    /// The number of producers, each with its own connection.
     pub(super) producers: i32,
-    /// Partitions that each transaction writes to; all producers write to the same.
+    /// The number of partitions per transaction. All producers write to the same partitions.
     pub(super) partitions: i32,
-    /// The batch that each partition gets.
+    /// The size of the batch for each partition.
     pub(super) load: Load,
 }
 
@@ -47,7 +48,7 @@ pub(super) struct Writer {
     identity: Identity,
     template: Template,
     correlation_id: i32,
-    /// Sequence of the transaction's next batches.
+    /// The base sequence of the transaction's next batches.
     sequence: i32,
 }
 
@@ -65,8 +66,8 @@ impl Writer {
         Ok(Self { link, id, identity, template, correlation_id: 0, sequence: 0 })
     }
 
-    /// Creates a topic and fills it with so many committed transactions of so many requests, each
-    /// with a batch for every partition.
+    /// Creates a topic and fills it with `transactions` committed transactions of `requests`
+    /// requests each. Every request has one batch per partition.
     pub(super) fn fill(
         run: &Run<'_>,
         topic: &str,
@@ -101,13 +102,14 @@ impl Writer {
         Ok(sample)
     }
 
-    /// One transaction from its first record to the answer to its commit.
+    /// Runs one transaction, from its first record to the response to its commit.
     pub(super) fn transaction(&mut self) -> Result<(), LinkError> {
         self.produce()?;
         self.commit()
     }
 
-    /// Writes the transaction's records. A broker that still ends the last one is asked again.
+    /// Writes the transaction's records. Retries while the broker is still completing the previous
+    /// transaction.
     pub(super) fn produce(&mut self) -> Result<(), LinkError> {
         persistently(|| {
             self.correlation_id += 1;
@@ -119,7 +121,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Commits; the next transaction has the epoch of the answer.
+    /// Commits the transaction. The next one uses the epoch from the response.
     pub(super) fn commit(&mut self) -> Result<(), LinkError> {
         let request = commit_request(&self.id, self.identity);
         self.identity = persistently(|| identity_of(self.link.call(END_TXN_VERSION, &request)?))?;

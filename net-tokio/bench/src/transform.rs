@@ -1,4 +1,5 @@
-//! Consume, transform, produce: each round fetches, writes and commits offsets in a transaction.
+//! The consume-transform-produce workload: each iteration fetches, and then produces and commits
+//! offsets in a transaction.
 
 use std::time::Instant;
 
@@ -16,16 +17,16 @@ use super::workload::{Run, beside};
 use crate::connection::{Link, LinkError, check, persistently};
 use crate::produce_template::Load;
 
-/// The first version whose offsets are added to the transaction by it (KIP-890).
+/// The first version that adds the offsets to the transaction implicitly (KIP-890).
 const TXN_OFFSET_COMMIT_VERSION: i16 = 5;
-/// What a round reads and writes: 16 records of 1 kB.
+/// The batch that an iteration reads and writes: 16 records of 1 kB.
 const LOAD: Load = Load { records: 16, record_bytes: 1_000 };
-/// Batches that are there to be read, in each partition.
+/// The number of batches in each source partition.
 const BATCHES: u32 = 500;
-/// Bytes of a round's fetch: one batch.
+/// The fetch size, which fits one batch.
 const FETCH_BYTES: i32 = 16 << 10;
 
-/// How many applications there are, each with a partition of its own.
+/// The parameters of the transform workload. Each application has its own partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transform {
     pub(super) applications: i32,

@@ -1,4 +1,4 @@
-//! A workload, and the run of one against one broker.
+//! The context of one run of a workload against one broker.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -10,38 +10,39 @@ use verdict_server::metrics::process::{Usage, usage};
 use super::sample::Sample;
 use crate::connection::{Address, LinkError};
 
-/// One run: where, how long, and what it must not share with other runs.
+/// The broker, duration and unique names of one run.
 pub(super) struct Run<'a> {
     pub(super) address: Address,
-    /// The broker's process, if it can be looked at.
+    /// The broker's process id, if it runs on this machine.
     pub(super) pid: Option<u32>,
     pub(super) time: Duration,
-    /// Differs in each run.
+    /// A tag that is unique to this run.
     pub(super) tag: String,
-    /// Names of what is there from earlier runs, kept from run to run of a broker.
+    /// The names of the topics that earlier runs created on this broker.
     pub(super) prepared: &'a mut BTreeSet<String>,
-    /// Differs from bench to bench.
+    /// A tag that is unique to this benchmark.
     pub(super) bench_tag: String,
-    /// What the broker used during the measured part.
+    /// The broker's resource usage during the measurement.
     pub(super) used: Cell<Option<Usage>>,
-    /// What this very process used during it.
+    /// This process's resource usage during the measurement.
     pub(super) used_here: Cell<Option<Usage>>,
 }
 
 impl Run<'_> {
-    /// A name that no other run uses.
+    /// Returns a name that no other run uses.
     pub(super) fn name(&self, what: &str) -> String {
         format!("bench-{}-{what}", self.tag)
     }
 
-    /// A name that all runs of this bench share, and whether it is met for the first time.
+    /// Returns a name that all runs of this benchmark share, and whether this is its first use.
     pub(super) fn shared_name(&mut self, what: &str) -> (String, bool) {
         let name = format!("bench-{}-{what}", self.bench_tag);
         let is_new = self.prepared.insert(name.clone());
         (name, is_new)
     }
 
-    /// Does what is to be measured, and notes what it costs the broker.
+    /// Runs `work`, passing it the deadline, and records the resource usage of the broker and the
+    /// client.
     pub(super) fn measured<T>(&self, work: impl FnOnce(Instant) -> T) -> T {
         let look = || (self.pid.and_then(usage), usage(std::process::id()));
         let (before, here) = look();
@@ -58,7 +59,7 @@ fn difference(before: Option<Usage>, after: Option<Usage>) -> Option<Usage> {
     Some(Usage { cpu: after.cpu.saturating_sub(before.cpu), resident_kib: after.resident_kib })
 }
 
-/// Prepares `count` threads one after the other and runs them beside each other.
+/// Prepares `count` workers sequentially and then runs them on concurrent threads.
 pub(super) fn beside<W>(
     run: &Run<'_>,
     count: i32,
@@ -74,7 +75,7 @@ where
                 workers.into_iter().map(|worker| scope.spawn(move || worker(end))).collect();
             let mut sum = Sample::default();
             for thread in threads {
-                sum = sum.beside(&thread.join().expect("a thread of the bench panicked")?);
+                sum = sum.beside(&thread.join().expect("a benchmark thread panicked")?);
             }
             Ok(sum)
         })

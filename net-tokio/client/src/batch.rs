@@ -1,25 +1,26 @@
-//! Record batches (magic 2) as a client writes them: uncompressed, a value is an application id.
+//! Encodes uncompressed record batches (magic 2) in which each value is an application id.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Bytes in front of what the batch length counts.
+/// The size of the fields that the batch length does not include.
 const LOG_OVERHEAD: usize = 12;
-/// Where the CRC's range begins.
+/// The position at which the range covered by the CRC starts.
 const CRC_START: usize = 21;
 const TRANSACTIONAL: i16 = 0x10;
 
-/// Who writes a batch, in which epoch, from which sequence on.
+/// The producer id, epoch and base sequence of a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Writer {
     /// The producer id.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: i16,
-    /// Sequence of the first record.
+    /// The sequence of the first record.
     pub base_sequence: i32,
 }
 
-/// A transactional batch of records with these application ids, stamped `timestamp_ms`.
+/// Encodes a transactional batch with one record per application id, all with timestamp
+/// `timestamp_ms`.
 #[must_use]
 pub fn transactional(writer: Writer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
     let mut records = BytesMut::new();
@@ -35,7 +36,7 @@ pub fn transactional(writer: Writer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
         put_varlong(&mut records, record.len() as i64);
         records.put_slice(&record);
     }
-    let count = i32::try_from(apps.len()).expect("a batch of a test is small");
+    let count = i32::try_from(apps.len()).expect("record count fits in i32");
     let mut checked = BytesMut::new();
     checked.put_i16(TRANSACTIONAL);
     checked.put_i32(count - 1);
@@ -49,7 +50,7 @@ pub fn transactional(writer: Writer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
     let mut batch = BytesMut::new();
     batch.put_i64(0);
     let length = CRC_START - LOG_OVERHEAD + checked.len();
-    batch.put_i32(i32::try_from(length).expect("a batch of a test is small"));
+    batch.put_i32(i32::try_from(length).expect("batch length fits in i32"));
     batch.put_i32(-1);
     batch.put_i8(2);
     batch.put_u32(crc32c::crc32c(&checked));
@@ -57,7 +58,7 @@ pub fn transactional(writer: Writer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
     batch.freeze()
 }
 
-/// Zigzag, seven bits a byte, lowest first.
+/// Writes a zigzag-encoded varint.
 fn put_varlong(out: &mut BytesMut, value: i64) {
     let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
     while rest >= 0x80 {
@@ -74,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn encoded_batch_round_trips() {
         let writer = Writer { producer_id: 7, producer_epoch: 1, base_sequence: 5 };
         let bytes = transactional(writer, 1_700_000_000_000, &[3, 1 << 40, 0]);
         let batches = parse_batches(bytes).expect("undamaged");

@@ -1,7 +1,8 @@
-//! Connections to the brokers of a cluster, and which of them a request goes to.
+//! Maintains connections to the brokers of a cluster and routes each request to the leader or
+//! coordinator.
 //!
-//! One address stands for one node: it gets everything, and is not asked who leads. Several, with
-//! commas between them, stand for a cluster.
+//! With a single bootstrap address, all requests go to that broker without discovery. A
+//! comma-separated list of addresses denotes a cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,36 +15,38 @@ use verdict_judge::history::Fetch;
 use super::{Client, ClientError, Place, discovery};
 use crate::discovery::{Node, To};
 
-/// How long a broker has to say who leads. First all get little time, so that one that stands still
-/// holds up nobody.
+/// The timeouts for the two passes of a lookup. The first is short, so that a stalled broker does
+/// not delay the lookup.
 const LOOKUP_TIMEOUTS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
-/// How often others are asked who leads, while an answer does not come. A client that sat out its own
-/// time-out would measure that, and not the cluster.
+/// The interval at which other brokers are queried for a leader change while a response is
+/// outstanding. A client that waited for its own timeout would measure that timeout instead of the
+/// cluster's recovery.
 const DOUBT_PAUSE: Duration = Duration::from_millis(250);
-/// The request was sent to nobody, and may be tried again.
+/// The retriable error for a request that could not be sent to any broker.
 const NOBODY: ClientError = ClientError::Refused(ErrorCode::LeaderNotAvailable);
 
-/// The ways of one client.
+/// The connections and routing state of one client.
 pub(crate) struct Links {
-    /// Who is asked for the way, the first one next.
+    /// The brokers to use for lookups. The first is tried next.
     bootstrap: Vec<String>,
     client_id: String,
     known: BTreeMap<To, Node>,
-    /// Connections without a request under way, by address.
+    /// The connections without a request in flight, by address.
     idle: BTreeMap<String, Client>,
 }
 
 impl Links {
-    /// Connects to nobody yet.
+    /// Creates a client without connecting.
     pub(crate) fn new(addresses: &str, client_id: &str) -> Self {
         let mut bootstrap: Vec<_> = addresses.split(',').map(|one| one.trim().to_owned()).collect();
-        // A client that starts anew must not be misled by the same broker each time.
+        // Shuffle, so that a restarted client does not always get stale metadata from the same
+        // broker.
         fastrand::shuffle(&mut bootstrap);
         let client_id = client_id.to_owned();
         Self { bootstrap, client_id, known: BTreeMap::new(), idle: BTreeMap::new() }
     }
 
-    /// A connection to the first broker that takes one.
+    /// Connects to the first broker that accepts a connection.
     pub(crate) async fn any(self) -> Result<Client, ClientError> {
         let mut connected = Err(NOBODY);
         for address in &self.bootstrap {
@@ -55,12 +58,12 @@ impl Links {
         connected
     }
 
-    /// The next request asks for its way anew.
+    /// Clears the cached routes, so that the next request looks up its destination again.
     pub(crate) fn forget(&mut self) {
         self.known.clear();
     }
 
-    /// As [`Client::call`].
+    /// Like [`Client::call`], on the broker for `to`.
     pub(crate) async fn call(
         &mut self,
         to: &To,
@@ -73,7 +76,7 @@ impl Links {
         answer
     }
 
-    /// As [`Client::produce`].
+    /// Like [`Client::produce`], on the broker for `to`.
     pub(crate) async fn produce(
         &mut self,
         to: &To,
@@ -86,7 +89,7 @@ impl Links {
         answer
     }
 
-    /// As [`Client::produce_in_row`].
+    /// Like [`Client::produce_in_row`], on the broker for `to`.
     pub(crate) async fn produce_in_row(
         &mut self,
         to: &To,
@@ -103,7 +106,7 @@ impl Links {
         answers
     }
 
-    /// As [`Client::fetch`], and the answer says who gave it.
+    /// Like [`Client::fetch`], on the partition's leader. The result records that broker's id.
     pub(crate) async fn fetch(
         &mut self,
         topic: &str,
@@ -147,7 +150,8 @@ impl Links {
         }
     }
 
-    /// Waits for an answer as long as nobody says that another broker is the one to ask.
+    /// Waits for a response, but fails with a timeout if another broker reports that the
+    /// destination has moved.
     async fn unless_moved<T>(
         &mut self,
         to: &To,
@@ -170,7 +174,8 @@ impl Links {
         }
     }
 
-    /// Learns what the next broker knows that answers. They take turns: one may be behind for long.
+    /// Updates the routes from the next broker that responds. The brokers are used round-robin,
+    /// because one may have stale metadata for a long time.
     async fn look_up(&mut self, to: &To, except: Option<&str>) {
         for patience in LOOKUP_TIMEOUTS {
             for _ in 0..self.bootstrap.len() {

@@ -1,4 +1,5 @@
-//! The cluster that is copied: what it is asked, over one connection to each of its brokers.
+//! Reads metadata, configuration and raw record batches from a cluster, over one connection per
+//! broker.
 
 use std::collections::BTreeMap;
 
@@ -17,26 +18,26 @@ use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 
 use crate::{Client, ClientError, Entry};
 
-/// `ConfigResource.Type` of topics.
+/// The `ConfigResource.Type` of a topic.
 const TOPIC: i8 = 2;
-/// `ConfigSource` of what a topic was given.
+/// The `ConfigSource` of a topic-level override.
 const OF_TOPIC: i8 = 1;
-/// The timestamp that asks for a log's first offset.
+/// The ListOffsets timestamp that selects the log start offset.
 const EARLIEST: i64 = -2;
-/// Bytes of one partition, and of all, in a Fetch.
+/// The Fetch size limits for one partition and for the whole response.
 const PARTITION_BYTES: i32 = 8 << 20;
 const FETCH_BYTES: i32 = 48 << 20;
 
-/// A partition as the source tells of it.
+/// The topic id and leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Led {
     /// The id of the partition's topic.
     pub topic_id: TopicId,
-    /// The broker that leads it; -1 while there is none.
+    /// The id of the leader, or -1 if there is none.
     pub leader: i32,
 }
 
-/// What the source has.
+/// The metadata of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overview {
     /// The cluster id from Metadata.
@@ -45,16 +46,16 @@ pub struct Overview {
     pub partitions: BTreeMap<TopicPartition, Led>,
 }
 
-/// What a Fetch is shown.
+/// The isolation level of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// Everything.
+    /// Returns all records up to the high watermark.
     Uncommitted,
-    /// What is below the last stable offset, with the list of what was aborted.
+    /// Returns the records below the last stable offset, with the list of aborted transactions.
     Committed,
 }
 
-/// What a Fetch brought of one partition.
+/// The result of a Fetch request for one partition.
 #[derive(Debug)]
 pub struct Fetched {
     /// The partition that was fetched.
@@ -65,34 +66,36 @@ pub struct Fetched {
     pub high_watermark: Offset,
     /// The partition's last stable offset.
     pub last_stable: Offset,
-    /// Producer id and first offset of the aborted transactions in there, if they were asked for.
+    /// The producer id and first offset of each aborted transaction in the fetched range. Empty for
+    /// `read_uncommitted`.
     pub aborted: Vec<(i64, Offset)>,
     /// The record batches as stored in the log.
     pub batches: Bytes,
 }
 
 impl Overview {
-    /// A partition that nobody leads: what it has cannot be read now.
+    /// Returns a partition that has no leader and therefore cannot be read now, if there is one.
     pub fn without_leader(&self) -> Option<&TopicPartition> {
         self.partitions.iter().find(|(_, led)| led.leader < 0).map(|(topic, _)| topic)
     }
 }
 
-/// The cluster.
+/// A client that reads from a cluster.
 pub struct Source {
     bootstrap: String,
     client_id: &'static str,
     entry: Entry,
     brokers: BTreeMap<i32, String>,
     open: BTreeMap<String, Client>,
-    /// The highest version of each API that all brokers are taken to have.
+    /// The highest version of each API on the bootstrap broker. All brokers are assumed to support
+    /// it.
     versions: BTreeMap<i16, i16>,
     /// The finalized feature levels.
     pub features: BTreeMap<String, i16>,
 }
 
 impl Source {
-    /// Connects; `client_id` is whom brokers see.
+    /// Connects to the bootstrap broker and reads its API versions and feature levels.
     pub async fn connect(
         bootstrap: &str,
         entry: &Entry,
@@ -113,7 +116,7 @@ impl Source {
             ..ApiVersionsRequest::default()
         });
         let answer = match source.call(None, 3, &request).await? {
-            // A broker that lacks version 3 says in version 0 what it has.
+            // A broker that does not support version 3 lists its versions in a version 0 response.
             Response::ApiVersions(answer) | Response::ApiVersionsUnsupported(answer) => answer,
             other => return Err(unexpected(&other)),
         };
@@ -127,12 +130,12 @@ impl Source {
         Ok(source)
     }
 
-    /// A version that both have, at most the one that is wanted.
+    /// Returns the highest version that the broker supports, up to `wanted`.
     fn version(&self, request: &Request, wanted: i16) -> i16 {
         self.versions.get(&(request.api_key() as i16)).copied().unwrap_or(0).min(wanted)
     }
 
-    /// Asks a broker; the one of the bootstrap address without a number.
+    /// Sends a request to a broker, or to the bootstrap address if `broker` is `None`.
     async fn call(
         &mut self,
         broker: Option<i32>,
@@ -145,23 +148,27 @@ impl Source {
             Some(client) => client,
             None => Client::connect_by(&self.entry, &address, self.client_id).await?,
         };
-        // After an error the connection is of no more use, and is not put back.
+        // After an error the connection is unusable, so it is not put back.
         let answer = client.call(version, request).await?;
         self.open.insert(address, client);
         Ok(answer)
     }
 
-    /// All topics and who leads their partitions.
+    /// Fetches the metadata of all topics.
     pub async fn overview(&mut self) -> Result<Overview, ClientError> {
         let data = MetadataRequestData::default().with_topics(None);
         let request = Request::Metadata(data);
         let version = self.version(&request, 12);
         let Response::Metadata(answer) = self.call(None, version, &request).await? else {
-            return Err(ClientError::Protocol("no answer to Metadata".to_owned()));
+            return Err(ClientError::Protocol(
+                "unexpected response type for a Metadata request".to_owned(),
+            ));
         };
         if answer.brokers.is_empty() {
-            // It has just started: its topics would look deleted.
-            return Err(ClientError::Protocol("it does not know its cluster yet".to_owned()));
+            // The broker has just started, and its topics would appear to be deleted.
+            return Err(ClientError::Protocol(
+                "the broker has not loaded the cluster metadata yet".to_owned(),
+            ));
         }
         let cluster_id = answer.cluster_id.map(|id| id.to_string()).unwrap_or_default();
         self.brokers = answer
@@ -187,7 +194,7 @@ impl Source {
         Ok(Overview { cluster_id, partitions })
     }
 
-    /// Fetches from partitions that one broker leads.
+    /// Fetches with `read_uncommitted` from partitions that one broker leads.
     pub async fn fetch(
         &mut self,
         broker: i32,
@@ -197,7 +204,7 @@ impl Source {
         self.fetch_as(broker, wanted, wait_ms, Isolation::Uncommitted).await
     }
 
-    /// The same, in this isolation.
+    /// Like [`Self::fetch`], with the given isolation level.
     pub async fn fetch_as(
         &mut self,
         broker: i32,
@@ -229,10 +236,12 @@ impl Source {
             .with_session_epoch(-1)
             .with_topics(topics.collect());
         let request = Request::Fetch(data);
-        // The last version that names topics.
+        // The last version that identifies topics by name.
         let version = self.version(&request, 12);
         let Response::Fetch(answer) = self.call(Some(broker), version, &request).await? else {
-            return Err(ClientError::Protocol("no answer to Fetch".to_owned()));
+            return Err(ClientError::Protocol(
+                "unexpected response type for a Fetch request".to_owned(),
+            ));
         };
         let mut fetched = Vec::new();
         for (topic, records) in answer.data.responses.into_iter().zip(answer.records) {
@@ -258,7 +267,7 @@ impl Source {
         Ok(fetched)
     }
 
-    /// Where a partition's records begin.
+    /// Returns the log start offset of a partition.
     pub async fn log_start(
         &mut self,
         broker: i32,
@@ -276,17 +285,21 @@ impl Source {
         let version = self.version(&request, 5);
         let Response::ListOffsets(answer) = self.call(Some(broker), version, &request).await?
         else {
-            return Err(ClientError::Protocol("no answer to ListOffsets".to_owned()));
+            return Err(ClientError::Protocol(
+                "unexpected response type for a ListOffsets request".to_owned(),
+            ));
         };
         let found = answer.topics.first().and_then(|topic| topic.partitions.first());
         match found {
             Some(found) if found.error_code == 0 => Ok(found.offset),
             Some(found) => Err(ClientError::Refused(found.error_code.into())),
-            None => Err(ClientError::Protocol("ListOffsets without an offset".to_owned())),
+            None => Err(ClientError::Protocol(
+                "the ListOffsets response does not contain the partition".to_owned(),
+            )),
         }
     }
 
-    /// The settings that a topic was given.
+    /// Returns the configuration overrides of a topic.
     pub async fn configs(&mut self, topic: &str) -> Result<BTreeMap<String, String>, ClientError> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(TOPIC)
@@ -296,7 +309,9 @@ impl Source {
         let request = Request::DescribeConfigs(data);
         let version = self.version(&request, 4);
         let Response::DescribeConfigs(answer) = self.call(None, version, &request).await? else {
-            return Err(ClientError::Protocol("no answer to DescribeConfigs".to_owned()));
+            return Err(ClientError::Protocol(
+                "unexpected response type for a DescribeConfigs request".to_owned(),
+            ));
         };
         if let Some(refused) = answer.results.iter().find(|result| result.error_code != 0) {
             return Err(ClientError::Refused(refused.error_code.into()));
@@ -310,7 +325,7 @@ impl Source {
             .collect())
     }
 
-    /// A producer id that the cluster has just given out.
+    /// Allocates a new producer id from the cluster.
     pub async fn producer_id(&mut self) -> Result<i64, ClientError> {
         let data = InitProducerIdRequestData::default()
             .with_transactional_id(None)
@@ -327,8 +342,9 @@ impl Source {
     }
 }
 
-/// The id of a topic of before Apache Kafka 2.8, which had none: the same each time, as a copy goes on by
-/// it. The 128 bits of FNV-1a.
+/// Derives an id for a topic of Apache Kafka before 2.8, which has no topic ids. The id is the
+/// 128-bit FNV-1a hash of the cluster id and the name. It must be stable, because a mirror resumes
+/// by topic id.
 fn id_by_name(cluster_id: &str, name: &str) -> TopicId {
     const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
@@ -337,7 +353,7 @@ fn id_by_name(cluster_id: &str, name: &str) -> TopicId {
 }
 
 fn unexpected(response: &Response) -> ClientError {
-    ClientError::Protocol(format!("an answer of another kind: {:?}", response.api_key()))
+    ClientError::Protocol(format!("unexpected response type {:?}", response.api_key()))
 }
 
 #[cfg(test)]
@@ -345,16 +361,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_of_a_cluster_without_ids_get_one_each_that_stays() {
+    fn derived_topic_ids_are_distinct_and_stable() {
         let ids = ["a", "b", "ab"].map(|name| id_by_name("cluster", name));
         assert!(ids[0] != ids[1] && ids[1] != ids[2] && ids[0] != ids[2], "{ids:?}");
         assert_ne!(id_by_name("cluster", "a"), id_by_name("other", "a"));
-        // As FNV's own tables have it: a copy that was begun earlier goes on by it.
+        // The FNV reference value. Changing the hash would break mirrors that are in progress.
         assert_eq!(id_by_name("", ""), TopicId(0xd228_cb69_101a_8caf_7891_2b70_4e4a_147f));
     }
 
     #[test]
-    fn a_partition_that_nobody_leads_is_found() {
+    fn partition_without_leader_is_found() {
         let led = |leader| Led { topic_id: TopicId(5), leader };
         let topics =
             [(TopicPartition::new("t", 0), led(1)), (TopicPartition::new("t", 1), led(-1))];

@@ -1,4 +1,4 @@
-//! Asks a broker who leads a partition, or coordinates a transactional id.
+//! Looks up the leader of a partition or the coordinator of a transactional id.
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::FindCoordinatorRequestData;
@@ -8,11 +8,11 @@ use verdict_transport::listeners;
 
 use super::{Client, ClientError, unexpected};
 
-/// The last version of FindCoordinator that has one key.
+/// The last version of FindCoordinator that has a single key.
 pub(super) const FIND_COORDINATOR_VERSION: i16 = 3;
 const METADATA_VERSION: i16 = 9;
 
-/// Whom a request is for.
+/// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum To {
     /// The leader of this partition of this topic.
@@ -27,7 +27,7 @@ impl To {
     }
 }
 
-/// A broker.
+/// The id and address of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
     pub(super) id: i32,
@@ -50,7 +50,8 @@ pub(super) fn find_coordinator(transactional_id: &str) -> Request {
     )
 }
 
-/// What the broker knows: of a topic all partitions that have a leader.
+/// Queries a broker for a destination. For a leader, returns all partitions of the topic that have
+/// one.
 pub(super) async fn ask(client: &mut Client, to: &To) -> Result<Vec<(To, Node)>, ClientError> {
     let id = match to {
         To::Leader(topic, _) => return leaders(client, topic).await,

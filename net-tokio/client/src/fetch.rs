@@ -1,4 +1,4 @@
-//! Fetches of one partition, as the oracles want them.
+//! Fetches from one partition and returns the result in the form that the oracles check.
 
 use bytes::{Bytes, BytesMut};
 use kacrab_protocol::KafkaString;
@@ -8,25 +8,26 @@ use verdict_judge::history::{Fetch, Part, parse_batches};
 
 use super::{Client, ClientError, check, unexpected};
 
-/// The last Fetch version that names topics.
+/// The last Fetch version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;
 
-/// What a fetch asks for.
+/// The partition, offset and isolation level of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The partition.
     pub part: Part,
-    /// The offset to begin at.
+    /// The fetch offset.
     pub from: i64,
-    /// Whether only what is committed is to be seen.
+    /// Whether the isolation level is `read_committed`.
     pub committed: bool,
 }
 
 impl Client {
-    /// Fetches from one partition. `asked_us` goes into the answer.
+    /// Fetches from one partition. `asked_us` is the time of the request and is copied into the
+    /// result.
     ///
     /// # Errors
-    /// As [`Self::call`]; [`ClientError::Protocol`] when a batch is damaged.
+    /// As for [`Self::call`], and [`ClientError::Protocol`] if a batch is corrupt.
     pub async fn fetch(
         &mut self,
         topic: &str,
@@ -40,11 +41,14 @@ impl Client {
         };
         check(answer.data.error_code)?;
         let data = answer.data.responses.pop().and_then(|mut topic| topic.partitions.pop());
-        let data = data.ok_or_else(|| ClientError::Protocol("no such partition".to_owned()))?;
+        let data = data.ok_or_else(|| {
+            ClientError::Protocol("the Fetch response does not contain the partition".to_owned())
+        })?;
         check(data.error_code)?;
         let parts = answer.records.pop().and_then(|mut topic| topic.pop()).unwrap_or_default();
-        let batches = parse_batches(joined(&parts))
-            .ok_or_else(|| ClientError::Protocol("a damaged batch was served".to_owned()))?;
+        let batches = parse_batches(joined(&parts)).ok_or_else(|| {
+            ClientError::Protocol("the Fetch response contains a corrupt batch".to_owned())
+        })?;
         let aborted = data.aborted_transactions.iter().flatten();
         Ok(Fetch {
             broker: 0,
@@ -89,7 +93,7 @@ fn joined(parts: &[Bytes]) -> Bytes {
     all.freeze()
 }
 
-/// The offset after the last batch of an answer.
+/// Returns the offset after the last fetched batch, or the fetch offset if there is none.
 #[must_use]
 pub fn end(fetch: &Fetch) -> i64 {
     fetch.batches.last().map_or(fetch.from, |batch| batch.last + 1)

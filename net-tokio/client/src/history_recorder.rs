@@ -1,4 +1,4 @@
-//! Writes down what clients did and saw, for the simulator's oracles to judge.
+//! Records the operations and observations of clients as a history that the oracles can check.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use verdict_judge::history::{ClientId, Entry, Event, Fetch, History, Outcome, Txn, deliver};
 use verdict_judge::oracles::{self, Violation};
 
-/// A history that many clients write at once.
+/// A history that several clients write concurrently.
 #[derive(Clone)]
 pub struct Recorder {
     start: Instant,
@@ -28,22 +28,22 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// The time of the history.
+    /// Returns the microseconds since the start of the history.
     #[must_use]
     pub fn now_us(&self) -> u64 {
         let elapsed = Instant::now().saturating_duration_since(self.start);
         u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Notes that something has just happened.
+    /// Records an event at the current time.
     pub fn note(&self, client: ClientId, event: Event) {
         let mut shared = self.shared();
-        // Read under the lock, so that entries are in the order of their times.
+        // Read the clock under the lock, so that entries are ordered by time.
         let now_us = self.now_us();
         shared.history.push(now_us, client, event);
     }
 
-    /// Application ids for so many records, ascending and never given out before.
+    /// Allocates `count` unique, ascending application ids.
     #[must_use]
     pub fn next_apps(&self, count: u32) -> Vec<u64> {
         let mut shared = self.shared();
@@ -52,7 +52,7 @@ impl Recorder {
         (first..=shared.last_app).collect()
     }
 
-    /// A number for a transaction.
+    /// Allocates a transaction number.
     #[must_use]
     pub fn next_txn(&self) -> Txn {
         let mut shared = self.shared();
@@ -60,26 +60,27 @@ impl Recorder {
         shared.last_txn
     }
 
-    /// Judges the history by all oracles.
+    /// Checks the history with all oracles.
     ///
     /// # Errors
-    /// What no exactly-once broker may do and this one did.
+    /// The violations that were found.
     pub fn judge(&self) -> Result<Summary, Vec<Violation>> {
         let shared = self.shared();
         let violations = oracles::judge(&shared.history);
         if violations.is_empty() { Ok(summary(&shared.history)) } else { Err(violations) }
     }
 
-    /// Writes the history as JSON lines, for `verdict-sim judge` or other eyes.
+    /// Writes the history as JSON lines, the format that `verdict-sim judge` reads.
     ///
     /// # Errors
-    /// Those of the writer.
+    /// Any error from the writer.
     pub fn write(&self, mut out: impl io::Write) -> io::Result<()> {
         self.shared().history.write_json_lines(&mut out)?;
         out.flush()
     }
 
-    /// Shows the entries from this place on, and tells the place behind them.
+    /// Calls `visit` for each entry from index `start` on, and returns the index after the last
+    /// entry.
     pub fn each_from(&self, place: usize, show: impl FnMut(&Entry)) -> usize {
         let entries = &self.shared().history.entries;
         entries.iter().skip(place).for_each(show);
@@ -91,18 +92,19 @@ impl Recorder {
     }
 }
 
-/// What a faultless history comes to.
+/// The operation counts of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Transactions whose commit was acknowledged.
     pub committed: usize,
     /// Transactions whose abort was acknowledged.
     pub aborted: usize,
-    /// All others: an answer was lost, and with it the transaction's end or its outcome.
+    /// All other transactions. A response was lost, so they did not end or their outcome is
+    /// unknown.
     pub unknown: usize,
-    /// Records that read_committed shows at the end.
+    /// The number of records that are visible to `read_committed` at the end.
     pub records: usize,
-    /// Answers to readers.
+    /// The number of Fetch responses.
     pub fetches: usize,
 }
 
@@ -117,7 +119,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Checks a history with the oracles and counts its operations.
+/// Counts the operations of a history.
 pub fn summary(history: &History) -> Summary {
     let mut summary = Summary::default();
     let mut begun = 0_usize;
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_record_that_is_gone_is_a_violation() {
+    fn lost_acknowledged_record_is_a_violation() {
         let recorder = Recorder::default();
         transaction(&recorder, Outcome::Ok);
         empty_log(&recorder);
@@ -186,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_faultless_history_is_summed_up() {
+    fn history_without_violations_is_summarized() {
         let recorder = Recorder::default();
         let txn = recorder.next_txn();
         recorder.note(1, Event::Begun { txn, id: 1 });

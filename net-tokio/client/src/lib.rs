@@ -1,8 +1,9 @@
-//! A raw client of the broker: one connection, one request at a time, no retries of its own.
+//! A low-level Kafka client. A [`Client`] has one connection and one request in flight, and never
+//! retries.
 //!
-//! For the torture command, the simulated network and tests. It encodes record batches by itself
-//! ([`batch`]), and reads them as the oracles do, so that what it finds is no agreement of the core
-//! with itself.
+//! It is used by the torture, benchmark and migration commands, between brokers, and in tests. It
+//! encodes record batches itself ([`batch`]) and decodes them with the oracles' parser, so that its
+//! checks are independent of the core's implementation.
 
 pub mod batch;
 mod cluster_client;
@@ -40,34 +41,34 @@ pub use self::security::Entry;
 #[cfg(not(madsim))]
 pub use self::security::Greeting;
 
-/// How long a call takes at most, unless more patience is asked for.
+/// The timeout for connecting, and the default timeout for a request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest answer that is taken.
+/// The maximum size of a response.
 const ANSWER_MAX_BYTES: usize = 100 * 1024 * 1024;
-/// How often a request is sent again that the broker said it did not carry out yet.
+/// The maximum number of attempts for a request that fails with a retriable error.
 const ATTEMPTS_MAX: usize = 500;
-/// Rest between two attempts.
+/// The backoff between attempts.
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(20);
 
 const PRODUCE: i16 = 0;
 
-/// Why a call brought no answer, or not the one that was hoped for.
+/// The failure of a request.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The connection failed; whether the request was carried out is unknown.
+    /// The connection failed. The outcome of the request is unknown.
     #[error("{0}")]
     Io(#[from] std::io::Error),
-    /// The broker closed the connection; whether the request was carried out is unknown.
+    /// The broker closed the connection. The outcome of the request is unknown.
     #[error("the broker closed the connection")]
     Closed,
-    /// No answer in time; whether the request was carried out is unknown.
-    #[error("no answer in time")]
+    /// The request timed out. Its outcome is unknown.
+    #[error("the request timed out")]
     Timeout,
-    /// What came is no frame, or no such answer.
+    /// The response is malformed or unexpected, or authentication failed.
     #[error("{0}")]
     Protocol(String),
-    /// The broker refused.
-    #[error("refused with {0:?}")]
+    /// The broker returned an error code.
+    #[error("the broker returned error {0:?}")]
     Refused(ErrorCode),
 }
 
@@ -87,12 +88,12 @@ impl From<WireError> for ClientError {
     }
 }
 
-/// Turns a code into a result.
+/// Converts an error code to a result.
 pub fn check(code: i16) -> Result<(), ClientError> {
     if code == 0 { Ok(()) } else { Err(ClientError::Refused(ErrorCode::from(code))) }
 }
 
-/// Whether the same request may be sent again: it was not carried out, and may be later.
+/// Returns whether the request had no effect and may succeed if it is retried.
 fn is_for_now(error: &ClientError) -> bool {
     use ErrorCode::{
         ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
@@ -107,7 +108,7 @@ fn is_for_now(error: &ClientError) -> bool {
                 | CoordinatorNotAvailable
                 | LeaderNotAvailable
                 | NotCoordinator
-                // What Produce says when the leader does not reach the coordinator.
+                // Produce returns this when the leader cannot reach the transaction coordinator.
                 | NotEnoughReplicas
                 | NotLeaderOrFollower
                 | UnknownTopicOrPartition
@@ -115,7 +116,7 @@ fn is_for_now(error: &ClientError) -> bool {
     )
 }
 
-/// What a connection's bytes go through.
+/// The byte stream of a connection.
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
@@ -125,15 +126,15 @@ pub struct Client {
     frames: FrameReader,
     client_id: String,
     correlation_id: i32,
-    /// How long a call may take before its outcome counts as unknown.
+    /// The request timeout, after which the outcome is unknown.
     patience: Duration,
 }
 
 impl Client {
-    /// Connects.
+    /// Connects without TLS or SASL.
     ///
     /// # Errors
-    /// When nobody listens, or nothing answers in time.
+    /// Fails if the connection is refused or times out.
     pub async fn connect(address: &str, client_id: &str) -> Result<Self, ClientError> {
         let stream = tokio::time::timeout(CALL_TIMEOUT, TcpStream::connect(address))
             .await
@@ -142,10 +143,10 @@ impl Client {
         Ok(Self::over(Box::new(stream), client_id))
     }
 
-    /// Connects to a broker that asks for encryption or a login.
+    /// Connects with the given TLS and SASL configuration.
     ///
     /// # Errors
-    /// As [`Self::connect`], and when it does not let the client in.
+    /// As for [`Self::connect`], and if the TLS handshake or authentication fails.
     #[cfg(not(madsim))]
     pub async fn connect_by(
         entry: &Entry,
@@ -179,23 +180,24 @@ impl Client {
         }
     }
 
-    /// Waits so long for the answers to its next calls.
+    /// Sets the timeout for subsequent requests.
     #[cfg(not(madsim))]
     pub const fn be_patient(&mut self, patience: Duration) {
         self.patience = patience;
     }
 
-    /// Whether nothing has come since the last answer, not even the connection's end.
+    /// Returns whether the connection is still open and has received nothing since the last
+    /// response.
     #[cfg(not(madsim))]
     pub fn is_quiet(&mut self) -> bool {
         let mut one = [0];
         self.stream.read(&mut one).now_or_never().is_none()
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     ///
     /// # Errors
-    /// After any of them the connection is of no more use.
+    /// After any error, the connection must not be used again.
     pub async fn call(&mut self, version: i16, request: &Request) -> Result<Response, ClientError> {
         self.correlation_id += 1;
         let id = Some(self.client_id.as_str());
@@ -203,10 +205,10 @@ impl Client {
         self.exchange(request.api_key() as i16, version, frame).await
     }
 
-    /// Sends a Produce with these very record bytes.
+    /// Sends a Produce request with its record bytes unchanged.
     ///
     /// # Errors
-    /// As [`Self::call`].
+    /// See [`Self::call`].
     pub async fn produce(
         &mut self,
         version: i16,
@@ -218,11 +220,11 @@ impl Client {
         self.exchange(PRODUCE, version, frame).await
     }
 
-    /// Sends several Produces, one right behind the other, and reads their answers in that order. After
-    /// an error nothing more is read: it is the last element then.
+    /// Pipelines several Produce requests and reads their responses in order. Reading stops at the
+    /// first error, which is then the last element.
     ///
     /// # Errors
-    /// Each as [`Self::call`].
+    /// See [`Self::call`] for each element.
     pub async fn produce_in_row(
         &mut self,
         version: i16,
@@ -256,7 +258,7 @@ impl Client {
         answers
     }
 
-    /// Sends one frame, its length included, and reads the answer to it.
+    /// Sends one frame, including its length prefix, and reads the response.
     async fn exchange(
         &mut self,
         api_key: i16,
@@ -280,7 +282,7 @@ impl Client {
     }
 }
 
-/// The answer to a request, which has this number.
+/// Decodes a response and checks its correlation id.
 fn decoded(
     api_key: i16,
     version: i16,
@@ -289,12 +291,12 @@ fn decoded(
 ) -> Result<Response, ClientError> {
     let (answered, response) = client::decode_response(api_key, version, answer)?;
     if answered != correlation_id {
-        return Err(ClientError::Protocol("an answer to another request".to_owned()));
+        return Err(ClientError::Protocol("the response has the wrong correlation id".to_owned()));
     }
     Ok(response)
 }
 
-/// The answer was of another kind than the request.
+/// Returns the error for a response whose type does not match the request.
 pub fn unexpected(response: &Response) -> ClientError {
-    ClientError::Protocol(format!("an answer of another kind: {:?}", response.api_key()))
+    ClientError::Protocol(format!("unexpected response type {:?}", response.api_key()))
 }

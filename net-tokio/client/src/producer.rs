@@ -1,4 +1,4 @@
-//! A transactional producer, one batch at a time.
+//! A transactional producer that sends one batch per request.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +18,16 @@ use super::{
 };
 use crate::discovery::{FIND_COORDINATOR_VERSION, To};
 
-/// Which transaction protocol a producer speaks.
+/// The version of the transaction protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// Partitions are added by the client, epochs change with InitProducerId only.
+    /// The client adds partitions explicitly, and the epoch changes only with InitProducerId.
     V1,
-    /// KIP-890: partitions are added by Produce, each transaction has an epoch of its own.
+    /// KIP-890: Produce adds partitions implicitly, and each transaction has its own epoch.
     V2,
 }
 
-/// What a producer can call, by protocol: InitProducerId, Produce, EndTxn.
+/// The versions of InitProducerId, Produce and EndTxn for each protocol.
 impl Protocol {
     const fn versions(self) -> (i16, i16, i16) {
         match self {
@@ -37,15 +37,15 @@ impl Protocol {
     }
 }
 
-/// What kind of producer.
+/// The options of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// The protocol it speaks.
+    /// The transaction protocol.
     pub protocol: Protocol,
-    /// Whether it sends a request again, over a new connection, whose answer was lost. Real
-    /// clients do, and rely on the broker to carry it out once.
+    /// Whether a request whose response was lost is resent over a new connection. Real clients do
+    /// this and rely on the broker to deduplicate.
     pub resends: bool,
-    /// Its transaction timeout.
+    /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
 }
 
@@ -57,14 +57,14 @@ pub struct Producer {
     kind: Kind,
     producer_id: i64,
     producer_epoch: i16,
-    /// Next sequence by topic and partition.
+    /// The next sequence for each topic and partition.
     sequences: BTreeMap<(String, i32), i32>,
-    /// What was added to the open transaction, for the first protocol.
+    /// The partitions that were added to the open transaction. Used only with protocol V1.
     added: Vec<(String, i32)>,
 }
 
-/// Sends a request again for as long as the broker says "not now".
-macro_rules! persistently {
+/// Retries a request while it fails with a retriable error, up to the attempt limit.
+macro_rules! retry {
     ($links:expr, $attempt:expr) => {{
         let mut attempts = 0;
         loop {
@@ -80,12 +80,13 @@ macro_rules! persistently {
     }};
 }
 
-/// As [`persistently`], and over a new connection when the answer was lost, for those who resend.
-macro_rules! resending {
+/// Like `retry!`, but also resends over a new connection after a lost response if the producer is
+/// configured to.
+macro_rules! retry_and_resend {
     ($producer:ident, $attempt:expr) => {{
         let mut reconnects = 0;
         loop {
-            match persistently!($producer.links, $attempt) {
+            match retry!($producer.links, $attempt) {
                 Err(error) if $producer.may_resend(&error) && reconnects < ATTEMPTS_MAX => {
                     reconnects += 1;
                     tokio::time::sleep(ATTEMPT_PAUSE).await;
@@ -97,12 +98,12 @@ macro_rules! resending {
 }
 
 impl Producer {
-    /// Connects and initialises: whatever this transactional id left open is aborted, and every
-    /// older producer of it fenced. Several addresses, with commas between them, are a cluster in which
-    /// it finds its coordinator and the leaders.
+    /// Connects and initializes the producer. This aborts any open transaction of the transactional
+    /// id and fences its older producers. A comma-separated list of addresses denotes a cluster, in
+    /// which the producer discovers its coordinator and the leaders.
     ///
     /// # Errors
-    /// As the calls.
+    /// Fails if FindCoordinator or InitProducerId fails.
     pub async fn begin(
         address: &str,
         transactional_id: &str,
@@ -110,7 +111,7 @@ impl Producer {
     ) -> Result<Self, ClientError> {
         let mut links = Links::new(address, transactional_id);
         let coordinator = To::Coordinator(transactional_id.to_owned());
-        persistently!(links, find_coordinator(&mut links, &coordinator, transactional_id).await)?;
+        retry!(links, find_coordinator(&mut links, &coordinator, transactional_id).await)?;
         let request = Request::InitProducerId(
             InitProducerIdRequestData::default()
                 .with_transactional_id(Some(KafkaString::from(transactional_id.to_owned())))
@@ -120,7 +121,7 @@ impl Producer {
         );
         let (version, _, _) = kind.protocol.versions();
         let (producer_id, producer_epoch) =
-            persistently!(links, init(&mut links, &coordinator, version, &request).await)?;
+            retry!(links, init(&mut links, &coordinator, version, &request).await)?;
         Ok(Self {
             links,
             coordinator,
@@ -133,10 +134,10 @@ impl Producer {
         })
     }
 
-    /// Creates a topic; one that exists is no error.
+    /// Creates a topic. An existing topic is not an error.
     ///
     /// # Errors
-    /// As the call.
+    /// Fails if the CreateTopics request fails.
     pub async fn create_topic(
         client: &mut Client,
         topic: &str,
@@ -158,29 +159,29 @@ impl Producer {
         }
     }
 
-    /// Its producer id and epoch.
+    /// Returns the producer id and epoch.
     #[must_use]
     pub const fn identity(&self) -> (i64, i16) {
         (self.producer_id, self.producer_epoch)
     }
 
-    /// Whether it sends again what was not answered.
+    /// Returns whether requests are resent after a lost response.
     #[must_use]
     pub const fn resends(&self) -> bool {
         self.kind.resends
     }
 
-    /// The sequence of the next record to a partition.
+    /// Returns the sequence of the next record for a partition.
     #[must_use]
     pub fn next_sequence(&self, topic: &str, partition: i32) -> i32 {
         self.sequences.get(&(topic.to_owned(), partition)).copied().unwrap_or(0)
     }
 
-    /// Writes records to a partition, in the open transaction or as the first of a new one; the
-    /// offset of the first of them.
+    /// Writes records to a partition, starting a transaction if none is open. Returns the offset of
+    /// the first record.
     ///
     /// # Errors
-    /// As the calls. The transaction can then only be given up.
+    /// Fails if a request fails. The transaction must then be aborted.
     pub async fn send(
         &mut self,
         topic: &str,
@@ -191,14 +192,14 @@ impl Producer {
         let base_sequence = self.next_sequence(topic, partition);
         let data = self.batch(topic, partition, base_sequence, apps);
         let base_offset =
-            resending!(self, self.produce(&To::leader(topic, partition), &data).await)?;
+            retry_and_resend!(self, self.produce(&To::leader(topic, partition), &data).await)?;
         self.count(topic, partition, apps.len());
         Ok(base_offset)
     }
 
-    /// Writes several batches to a partition, each sent before the one before it is answered, as real
-    /// clients do. Where a connection breaks or the broker says "not now", what was not taken is sent
-    /// again, in order. Gives back the offsets of those that were taken, and why the next one was not.
+    /// Writes several batches to a partition with pipelined requests, as real clients do. After a
+    /// disconnect or a retriable error, the unacknowledged batches are resent in order. Returns the
+    /// offsets of the acknowledged batches, and the error of the first batch that failed.
     pub async fn send_in_row(
         &mut self,
         topic: &str,
@@ -226,7 +227,7 @@ impl Producer {
                 match answer.and_then(|answer| base_offset(&answer)) {
                     Ok(offset) => offsets.push(offset),
                     Err(error) => {
-                        // Those behind it were refused for its want, or are still to be answered.
+                        // The later batches were rejected as out of order, or are still in flight.
                         refused = Some(error);
                         break;
                     }
@@ -248,11 +249,11 @@ impl Producer {
         (offsets, None)
     }
 
-    /// Makes the partition one of the transaction, where that is the client's to do.
+    /// Adds the partition to the transaction if the protocol requires the client to do so.
     async fn join(&mut self, topic: &str, partition: i32) -> Result<(), ClientError> {
         let key = (topic.to_owned(), partition);
         if self.kind.protocol == Protocol::V1 && !self.added.contains(&key) {
-            resending!(self, self.add_partition(topic, partition).await)?;
+            retry_and_resend!(self, self.add_partition(topic, partition).await)?;
             self.added.push(key);
         }
         Ok(())
@@ -283,16 +284,17 @@ impl Producer {
             .with_topic_data(vec![topic_data])
     }
 
-    /// So many records more have a sequence.
+    /// Advances the sequence of a partition.
     fn count(&mut self, topic: &str, partition: i32, records: usize) {
         let next = self.sequences.entry((topic.to_owned(), partition)).or_insert(0);
         *next = next.wrapping_add(i32::try_from(records).unwrap_or(i32::MAX));
     }
 
-    /// Ends the transaction.
+    /// Commits or aborts the transaction.
     ///
     /// # Errors
-    /// As the call. Unless it says [`ClientError::Refused`], the outcome is unknown.
+    /// Fails if the EndTxn request fails. The outcome is unknown unless the error is
+    /// [`ClientError::Refused`].
     pub async fn end(&mut self, commit: bool) -> Result<(), ClientError> {
         let request = Request::EndTxn(
             EndTxnRequestData::default()
@@ -301,7 +303,7 @@ impl Producer {
                 .with_producer_epoch(self.producer_epoch)
                 .with_committed(commit),
         );
-        resending!(self, self.end_once(&request).await)?;
+        retry_and_resend!(self, self.end_once(&request).await)?;
         self.added.clear();
         Ok(())
     }
@@ -357,18 +359,20 @@ impl Producer {
     }
 }
 
-/// The offset of the first record that a Produce wrote.
+/// Returns the base offset from a Produce response.
 fn base_offset(answer: &Response) -> Result<i64, ClientError> {
     let Response::Produce(answer) = answer else { return Err(unexpected(answer)) };
     let topic = answer.responses.first();
     let result = topic.and_then(|topic| topic.partition_responses.first());
-    let result = result.ok_or_else(|| ClientError::Protocol("no result".to_owned()))?;
+    let result = result.ok_or_else(|| {
+        ClientError::Protocol("the Produce response does not contain the partition".to_owned())
+    })?;
     check(result.error_code)?;
     Ok(result.base_offset)
 }
 
-/// Asks for the coordinator, as each producer does first: it is what creates the transaction log
-/// of a new broker.
+/// Sends FindCoordinator, as every producer does first. On a new broker this creates the
+/// transaction log.
 async fn find_coordinator(
     links: &mut Links,
     to: &To,

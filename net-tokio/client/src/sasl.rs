@@ -1,5 +1,4 @@
-//! Logs in as a client does: PLAIN, or SCRAM (RFC 5802) with a check that the broker knows the
-//! password, too.
+//! The client side of SASL: PLAIN, and SCRAM (RFC 5802) with verification of the server signature.
 
 use base64::Engine;
 use verdict_core::access::{ScramCredential, ScramMechanism};
@@ -12,7 +11,7 @@ use verdict_transport::sasl::jaas;
 const MECHANISM: &str = "sasl.mechanism";
 const JAAS: &str = "sasl.jaas.config";
 
-/// Who logs in, and how.
+/// The SASL mechanism and credentials of a client.
 #[derive(Clone)]
 pub struct Login {
     kind: Kind,
@@ -26,31 +25,34 @@ enum Kind {
     Scram(ScramMechanism),
 }
 
-/// A login under way: what the broker's next token is to be answered with.
+/// The state of a SASL exchange, which determines how the broker's next token is handled.
 pub(crate) enum Exchange {
-    /// Whatever comes is the end.
+    /// The next token completes the exchange.
     End,
-    /// The challenge comes next.
+    /// The next token is the SCRAM challenge.
     Challenge { mechanism: ScramMechanism, password: String, bare: String, nonce: String },
-    /// The broker's own proof comes last.
+    /// The next token must contain this server signature.
     Proof(Vec<u8>),
 }
 
 impl Login {
-    /// What a client's properties say.
+    /// Reads the mechanism and credentials from a client's properties.
     pub(super) fn read(scope: &Scope<'_>) -> Result<Self, Refusal> {
         Self::by((MECHANISM, scope.get(MECHANISM).unwrap_or("GSSAPI")), scope)
     }
 
-    /// A login by a mechanism, which a property names.
+    /// Reads the credentials for a mechanism. `property` is the property that selected the
+    /// mechanism, for use in errors.
     pub fn by((property, mechanism): (&str, &str), scope: &Scope<'_>) -> Result<Self, Refusal> {
         let scram = ScramMechanism::ALL.into_iter().find(|one| one.name() == mechanism);
         let kind = match (mechanism, scram) {
             ("PLAIN", _) => Kind::Plain,
             (_, Some(scram)) => Kind::Scram(scram),
             _ => {
-                let reason =
-                    format!("`{mechanism}` is none of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512");
+                let reason = format!(
+                    "unsupported SASL mechanism `{mechanism}`; use PLAIN, SCRAM-SHA-256 or \
+                         SCRAM-SHA-512"
+                );
                 return Err(scope.refuse(property, reason));
             }
         };
@@ -58,7 +60,7 @@ impl Login {
         let mut module = jaas::read(text).map_err(|reason| scope.refuse(JAAS, reason))?;
         let mut option = |name: &str| {
             let value = module.options.remove(name);
-            value.ok_or_else(|| scope.refuse(JAAS, format!("has no `{name}`")))
+            value.ok_or_else(|| scope.refuse(JAAS, format!("is missing the `{name}` option")))
         };
         Ok(Self { kind, user: option("username")?, password: option("password")? })
     }
@@ -70,7 +72,7 @@ impl Login {
         }
     }
 
-    /// The first token.
+    /// Returns the first token and the state of the exchange.
     pub(crate) fn begin(&self) -> std::io::Result<(Vec<u8>, Exchange)> {
         let Self { kind, user, password } = self;
         Ok(match kind {
@@ -88,14 +90,14 @@ impl Login {
 }
 
 impl Exchange {
-    /// The answer to the broker's token; `None` when all is said.
+    /// Returns the response to the broker's token, or `None` if the exchange is complete.
     pub(crate) fn answer(self, token: &[u8]) -> Result<Option<(Vec<u8>, Self)>, String> {
         let text = String::from_utf8_lossy(token);
         let part = |key: &str| text.split(',').find_map(|part| part.strip_prefix(key));
         match self {
             Self::End => Ok(None),
             Self::Challenge { mechanism, password, bare, nonce } => {
-                let unreadable = || format!("the broker's challenge cannot be read: {text}");
+                let unreadable = || format!("invalid SCRAM challenge from the broker: {text}");
                 let theirs = part("r=").filter(|theirs| theirs.starts_with(&nonce));
                 let salt = part("s=").and_then(|salt| LENIENT.decode(salt).ok());
                 let iterations = part("i=").and_then(|count| count.parse::<i32>().ok());
@@ -122,17 +124,20 @@ impl Exchange {
                 if proof.as_ref() == Some(&expected) {
                     Ok(None)
                 } else {
-                    Err("the broker does not know the password: it is another one".to_owned())
+                    Err("invalid SCRAM server signature: the broker could not prove that it has \
+                         this user's credentials"
+                        .to_owned())
                 }
             }
         }
     }
 }
 
-/// More would be a broker that keeps its clients busy; fewer, one that wants to guess their passwords.
+/// The maximum iteration count. A higher count would let a broker exhaust the client's CPU, and one
+/// below the minimum would make the password easier to guess.
 const ITERATIONS_MAX: i32 = 1_000_000;
 
-/// `Hi` of RFC 5802.
+/// Computes the salted password (`Hi` in RFC 5802).
 fn salted(mechanism: ScramMechanism, password: &str, salt: &[u8], iterations: i32) -> Vec<u8> {
     let mut last = mechanism.hmac(password.as_bytes(), &[salt, &[0, 0, 0, 1]].concat());
     let mut all = last.clone();
@@ -147,9 +152,9 @@ fn salted(mechanism: ScramMechanism, password: &str, salt: &[u8], iterations: i3
 mod tests {
     use super::*;
 
-    /// The example of RFC 7677.
+    /// Uses the example from RFC 7677.
     #[test]
-    fn a_challenge_is_answered_as_the_standard_says() {
+    fn scram_exchange_matches_rfc_7677_example() {
         let exchange = Exchange::Challenge {
             mechanism: ScramMechanism::Sha256,
             password: "pencil".to_owned(),
@@ -158,7 +163,8 @@ mod tests {
         };
         let challenge = b"r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-        let (last, exchange) = exchange.answer(challenge).expect("readable").expect("not the end");
+        let (last, exchange) =
+            exchange.answer(challenge).expect("readable").expect("the exchange continues");
         let expected = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
         assert_eq!(String::from_utf8_lossy(&last), expected);
@@ -167,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_cannot_prove_itself_is_refused() {
+    fn invalid_challenge_or_server_signature_is_rejected() {
         assert!(Exchange::Proof(vec![1]).answer(b"v=AAAA").is_err());
         let exchange = || Exchange::Challenge {
             mechanism: ScramMechanism::Sha512,

@@ -1,4 +1,5 @@
-//! How a client gets in: what Apache Kafka's tools take as `--command-config`.
+//! The TLS and SASL configuration of a client, read from the properties file that Apache Kafka's
+//! tools take as `--command-config`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::sasl::{Exchange, Login};
 
 const PROTOCOL: &str = "security.protocol";
 
-/// Encryption and login, either or both.
+/// The TLS and SASL configuration of a client. Both are optional.
 #[derive(Clone, Default)]
 pub struct Entry {
     /// The TLS configuration, if the connection is encrypted.
@@ -32,11 +33,14 @@ pub struct Entry {
 impl std::fmt::Debug for Entry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let login = self.login.as_ref().map(Login::mechanism);
-        f.debug_struct("Entry").field("tls", &self.tls.is_some()).field("login", &login).finish()
+        f.debug_struct("ClientSecurity")
+            .field("tls", &self.tls.is_some())
+            .field("login", &login)
+            .finish()
     }
 }
 
-/// The requests of a login, one after the other.
+/// Produces the sequence of requests for SASL authentication, without performing I/O.
 pub struct Greeting {
     next: Option<(i16, Request)>,
     first: Vec<u8>,
@@ -53,12 +57,12 @@ impl Greeting {
         Ok(Self { next, first, exchange: Some(exchange) })
     }
 
-    /// The next one, with its version; `None` when the client is in.
+    /// Returns the next request and its version, or `None` once the client is authenticated.
     pub const fn next(&mut self) -> Option<(i16, Request)> {
         self.next.take()
     }
 
-    /// Takes the answer to it.
+    /// Handles the response to the last request.
     pub fn take(&mut self, answer: &Response) -> Result<(), String> {
         let token = match answer {
             Response::SaslHandshake(answer) if answer.error_code == 0 => {
@@ -66,10 +70,16 @@ impl Greeting {
             }
             Response::SaslHandshake(answer) => {
                 let served: Vec<&str> = answer.mechanisms.iter().map(KafkaString::as_str).collect();
-                return Err(format!("the broker has other mechanisms: {}", served.join(", ")));
+                return Err(format!(
+                    "the broker does not support the configured SASL mechanism; it supports: {}",
+                    served.join(", ")
+                ));
             }
             Response::SaslAuthenticate(answer) if answer.error_code == 0 => {
-                let exchange = self.exchange.take().ok_or("the broker says too much")?;
+                let exchange = self
+                    .exchange
+                    .take()
+                    .ok_or("unexpected SaslAuthenticate response after the exchange completed")?;
                 exchange.answer(&answer.auth_bytes)?.map(|(token, exchange)| {
                     self.exchange = Some(exchange);
                     token
@@ -77,9 +87,11 @@ impl Greeting {
             }
             Response::SaslAuthenticate(answer) => {
                 let message = answer.error_message.as_ref();
-                return Err(message.map_or("refused", |message| message.as_str()).to_owned());
+                return Err(message
+                    .map_or("authentication failed", |message| message.as_str())
+                    .to_owned());
             }
-            _ => return Err("an answer of another kind".to_owned()),
+            _ => return Err("unexpected response type during SASL authentication".to_owned()),
         };
         self.next = token.map(|token| {
             let token =
@@ -91,7 +103,7 @@ impl Greeting {
 }
 
 impl Entry {
-    /// Encrypts a connection to an address, if it is to be.
+    /// Performs the TLS handshake with the broker at `address`, if TLS is configured.
     pub(super) async fn encrypt(
         &self,
         stream: TcpStream,
@@ -104,18 +116,21 @@ impl Entry {
         Ok(Box::new(TlsConnector::from(Arc::clone(config)).connect(name, stream).await?))
     }
 
-    /// Reads a client's properties. What is not about getting in is passed over.
+    /// Reads a client properties file. Properties that are unrelated to security are ignored.
     ///
     /// # Errors
-    /// What cannot be read or used.
+    /// Fails if the file cannot be read or a security property is invalid.
     pub fn read(file: &Path) -> Result<Self, String> {
-        let text = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let text = std::fs::read(file)
+            .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let mut properties = Properties::default();
         for entry in load(&decode(&text)) {
-            let entry = entry.map_err(|error| format!("{}: {error}", file.display()))?;
+            let entry =
+                entry.map_err(|error| format!("cannot parse {}: {error}", file.display()))?;
             properties.note(&entry.name, &entry.value);
         }
-        Self::of(&properties).map_err(|refusal| format!("{}: {refusal}", file.display()))
+        Self::of(&properties)
+            .map_err(|refusal| format!("invalid configuration in {}: {refusal}", file.display()))
     }
 
     fn of(properties: &Properties) -> Result<Self, Refusal> {
@@ -124,7 +139,10 @@ impl Entry {
         let protocol = Protocol::read(&name).ok_or_else(|| {
             scope.refuse(
                 PROTOCOL,
-                format!("`{name}` is none of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL"),
+                format!(
+                    "unknown security protocol `{name}`; use PLAINTEXT, SSL, SASL_PLAINTEXT or \
+                     SASL_SSL"
+                ),
             )
         })?;
         Ok(Self {

@@ -1,5 +1,5 @@
-//! The load that torture and the simulated network share: producers and a reader that write a
-//! history of what they did and saw, and the reading back and judging of it.
+//! The workload that the torture command and the madsim tests share. Producers and a reader record
+//! a history, which is completed by a final read of all partitions and then checked.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,42 +11,43 @@ use verdict_judge::oracles::Violation;
 use crate::history_recorder::{Recorder, Summary};
 use crate::{ClientError, Kind, Links, Place, Producer, Protocol, end};
 
-/// Rest after a failure, before a client connects anew.
+/// The backoff after a failure, before a client reconnects.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
-/// How often a step of the reading back is tried, while the broker may still be recovering.
+/// The maximum number of attempts for a setup or verification step, during which the broker may
+/// still be recovering.
 const STEP_ATTEMPTS_MAX: usize = 200;
-/// Long enough that no transaction ends by itself while it is being judged.
+/// Long enough that no transaction times out while the history is being checked.
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
-/// Rest of the reader between two rounds over all partitions.
+/// The reader's pause between two passes over all partitions.
 const READER_PAUSE: Duration = Duration::from_millis(100);
-/// Batches that are sent one behind the other. A broker knows the last five again.
+/// The number of pipelined batches. A broker deduplicates the last five.
 const IN_A_ROW: usize = 3;
-/// Whoever is no producer.
+/// The client id for events that do not belong to a producer.
 const OBSERVER: ClientId = 0;
 
-/// Where the load goes.
+/// The brokers and the topic that the workload uses.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// `HOST:PORT` of the broker, or of several of a cluster with commas between them.
+    /// The `HOST:PORT` of the broker, or a comma-separated list for a cluster.
     pub address: String,
     /// The topic.
     pub topic: String,
-    /// How many partitions it has; every transaction writes to each.
+    /// The number of partitions. Every transaction writes to all of them.
     pub partitions: Part,
 }
 
-/// Why a run is not a success.
+/// The reason why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The broker broke its word.
+    /// The oracles found violations.
     #[error("{}", Violations(.0))]
     Violated(Vec<Violation>),
-    /// The broker could not be read back.
-    #[error("{step}: {error}")]
+    /// A setup or verification step failed.
+    #[error("error while {step}: {error}")]
     Client {
-        /// What was being done.
+        /// The step that failed.
         step: &'static str,
-        /// What went wrong.
+        /// The cause.
         error: ClientError,
     },
 }
@@ -55,24 +56,24 @@ struct Violations<'a>(&'a [Violation]);
 
 impl fmt::Display for Violations<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the broker broke its word")?;
+        write!(f, "the broker violated its guarantees")?;
         self.0.iter().try_for_each(|violation| write!(f, "\n  {violation}"))
     }
 }
 
-/// Waits until the broker serves.
+/// Waits until a broker accepts connections.
 ///
 /// # Errors
-/// When it does not for long.
+/// Fails if none does within the attempt limit.
 pub async fn until_it_serves(target: &Target) -> Result<(), RunError> {
     let connect = || async { Links::new(&target.address, "workload").any().await };
     patiently("waiting for the broker", connect).await.map(drop)
 }
 
-/// Creates the topic, and the transaction log with a first producer.
+/// Creates the topic, and initializes a producer so that the broker creates the transaction log.
 ///
 /// # Errors
-/// When the broker does not serve for long.
+/// Fails if a step does not succeed within the attempt limit.
 pub async fn prepare(target: &Target) -> Result<(), RunError> {
     let create = || async {
         let mut client = Links::new(&target.address, "workload").any().await?;
@@ -83,17 +84,19 @@ pub async fn prepare(target: &Target) -> Result<(), RunError> {
     patiently("creating the transaction log", first).await.map(drop)
 }
 
-/// The kind of a producer: both protocols in turn, and every other of version 2 resends over a new
-/// connection what was not answered. One of version 1 does not: its epoch is the same in every
-/// transaction, so an EndTxn that is late on the old connection would end the next one. The protocol
-/// allows that (Jepsen on Bufstream 0.1.0), and version 2 is the remedy (KIP-890).
+/// Returns the options for a producer. Producers alternate between the two protocols, and every
+/// other V2 producer resends after a lost response.
+///
+/// V1 producers never resend. Their epoch is the same in every transaction, so a delayed EndTxn on
+/// the old connection could end the next transaction. The protocol allows this (see Jepsen's
+/// analysis of Bufstream 0.1.0), and V2 fixes it (KIP-890).
 fn kind(client: ClientId) -> Kind {
     let protocol = if client.is_multiple_of(2) { Protocol::V2 } else { Protocol::V1 };
     let resends = protocol == Protocol::V2 && (client / 2).is_multiple_of(2);
     Kind { protocol, resends, timeout_ms: TRANSACTION_TIMEOUT_MS }
 }
 
-/// The transactional id of a producer.
+/// Returns the transactional id of a producer.
 fn transactional_id(client: ClientId) -> String {
     format!("producer-{client}")
 }
@@ -110,7 +113,8 @@ async fn begin(
     Ok(producer)
 }
 
-/// Runs one producer, numbered from 1, until `stop` says so. Three of four transactions commit.
+/// Runs one producer until `stop` is set. Producers are numbered from 1. Three of every four
+/// transactions commit.
 pub async fn produce(
     target: Target,
     recorder: Recorder,
@@ -126,7 +130,7 @@ pub async fn produce(
             Ok::<_, ClientError>(())
         };
         if let Err(error) = ended.await {
-            tracing::debug!(client, %error, "a producer starts anew");
+            tracing::debug!(client, %error, "producer failed; restarting it");
             tokio::time::sleep(RECONNECT_PAUSE).await;
         }
     }
@@ -140,7 +144,7 @@ async fn transaction(
 ) -> Result<(), ClientError> {
     let txn = recorder.next_txn();
     recorder.note(client, Event::Begun { txn, id: client.into() });
-    // Real clients send on before they are answered.
+    // Real clients pipeline their requests.
     let batches = if producer.resends() && txn % 2 == 1 { IN_A_ROW } else { 1 };
     for part in 0..target.partitions {
         let apps: Vec<_> = (0..batches).map(|_| recorder.next_apps(1 + txn % 3)).collect();
@@ -154,7 +158,7 @@ async fn transaction(
     ended
 }
 
-/// Writes batches to a partition, one right behind the other, and notes what became of each.
+/// Writes batches to a partition, pipelined if there are several, and records the outcome of each.
 async fn write(
     target: &Target,
     recorder: &Recorder,
@@ -185,7 +189,7 @@ async fn write(
     }
     let Some(error) = error else { return Ok(()) };
     if let ClientError::Refused(code) = error {
-        // All before it were taken, and are not under way any more.
+        // All earlier batches were acknowledged and are no longer in flight.
         let batch = batches.get(taken.len()).and_then(|apps| apps.first()).map(|&app| (app, part));
         let id = Some(client.into());
         recorder.note(client, Event::Refused { code: code.code(), id, pid, epoch, batch });
@@ -193,13 +197,13 @@ async fn write(
     Err(error)
 }
 
-/// Every partition in both isolations.
+/// Returns a position at offset 0 for every partition and both isolation levels.
 fn places(target: &Target) -> Vec<Place> {
     let both = |part| [false, true].map(|committed| Place { part, from: 0, committed });
     (0..target.partitions).flat_map(both).collect()
 }
 
-/// Reads along in both isolations until `stop` says so.
+/// Reads all partitions at both isolation levels until `stop` is set.
 pub async fn read(target: Target, recorder: Recorder, stop: watch::Receiver<bool>) {
     let mut places = places(&target);
     let mut links = Links::new(&target.address, "reader");
@@ -217,16 +221,17 @@ pub async fn read(target: Target, recorder: Recorder, stop: watch::Receiver<bool
             Ok::<_, ClientError>(())
         };
         if let Err(error) = read.await {
-            tracing::debug!(%error, "the reader starts anew");
+            tracing::debug!(%error, "reader failed; restarting it");
             tokio::time::sleep(RECONNECT_PAUSE).await;
         }
     }
 }
 
-/// Ends what the producers, so many, left open, reads everything back and judges it.
+/// Aborts the transactions that the producers left open, reads all partitions again and checks the
+/// history. `producers` is the number of producers.
 ///
 /// # Errors
-/// What was found, or why nothing could be found out.
+/// The violations that were found, or the error that prevented the check.
 pub async fn judge(
     target: &Target,
     recorder: &Recorder,
@@ -234,7 +239,7 @@ pub async fn judge(
 ) -> Result<Summary, RunError> {
     recorder.note(OBSERVER, Event::Healed);
     for client in 1..=producers {
-        patiently("ending what was left open", || begin(target, recorder, client)).await?;
+        patiently("aborting open transactions", || begin(target, recorder, client)).await?;
     }
     for mut place in places(target) {
         let mut waits = 0;
@@ -243,12 +248,13 @@ pub async fn judge(
                 let mut links = Links::new(&target.address, "judge");
                 links.fetch(&target.topic, place, recorder.now_us()).await
             };
-            let mut fetch = patiently("reading back", fetch).await?;
+            let mut fetch = patiently("reading the partitions for the final check", fetch).await?;
             let (next, open) = (end(&fetch), fetch.last_stable < fetch.high_watermark);
             let bound = if place.committed { fetch.last_stable } else { fetch.high_watermark };
             let is_late = open || (next == place.from && next < bound);
             if is_late && waits < STEP_ATTEMPTS_MAX {
-                // Its last marker may still be on its way; what stays open for long is a finding.
+                // The last marker may still be in flight. A transaction that stays open for long is
+                // a violation.
                 waits += 1;
                 tokio::time::sleep(RECONNECT_PAUSE).await;
                 continue;
@@ -264,7 +270,7 @@ pub async fn judge(
     recorder.judge().map_err(RunError::Violated)
 }
 
-/// Tries a step until it succeeds, or has failed for long.
+/// Retries a step until it succeeds or reaches the attempt limit.
 async fn patiently<T, F>(step: &'static str, attempt: impl Fn() -> F) -> Result<T, RunError>
 where
     F: Future<Output = Result<T, ClientError>>,

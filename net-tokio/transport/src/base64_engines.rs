@@ -1,4 +1,4 @@
-//! Base64 as Java reads it: what is left over in the last digit counts for nothing.
+//! Base64 engines that, like Java's decoder, ignore non-zero trailing bits.
 
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -6,10 +6,10 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 const LENIENTLY: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
 
-/// With `+`, `/` and padding.
+/// The standard alphabet, with padding.
 pub const LENIENT: GeneralPurpose = GeneralPurpose::new(&STANDARD, LENIENTLY);
 
-/// With `-` and `_`, as in tokens, padded or not.
+/// The URL-safe alphabet that JWTs use, with optional padding.
 pub(crate) const OF_TOKENS: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
     LENIENTLY.with_decode_padding_mode(DecodePaddingMode::Indifferent),

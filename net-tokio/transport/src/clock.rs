@@ -1,22 +1,22 @@
-//! Both clocks of the core, read in one place.
+//! The monotonic clock and the wall clock that are passed to the core.
 
 use tokio::time::{Duration, Instant};
 use verdict_core::time::{Now, Timestamp};
 
-/// Reads the clocks of one life of a broker: monotonic time counts from its creation.
+/// The clocks of one run of a broker. Monotonic time counts from the creation of this value.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
 }
 
 impl Clock {
-    /// A clock that starts now.
+    /// Starts the monotonic clock at zero.
     #[must_use]
     pub fn start() -> Self {
         Self { start: Instant::now() }
     }
 
-    /// Both clocks, now.
+    /// Reads both clocks.
     #[must_use]
     pub fn now(&self) -> Now {
         Now { at: self.monotonic(), wall_ms: wall_ms() }
@@ -28,10 +28,10 @@ impl Clock {
         Timestamp(micros(self.start.elapsed()))
     }
 
-    /// The runtime's instant of a point of the core's monotonic time.
+    /// Converts a monotonic timestamp of the core to a runtime instant.
     #[must_use]
     pub fn instant(&self, at: Timestamp) -> Instant {
-        // Far beyond any uptime, and short of what an Instant can hold.
+        // Longer than any uptime, but small enough not to overflow an `Instant`.
         const HORIZON_US: u64 = 100 * 365 * 24 * 3_600 * 1_000_000;
         self.start + Duration::from_micros(at.0.min(HORIZON_US))
     }
@@ -43,7 +43,7 @@ pub fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Milliseconds since the Unix epoch; negative before it.
+/// Returns the milliseconds since the Unix epoch, which are negative before it.
 #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the wall clock")]
 pub fn wall_ms() -> i64 {
     let now = std::time::SystemTime::now();

@@ -1,12 +1,12 @@
-//! A property that cannot be obeyed.
+//! The error for an invalid or unsupported property.
 
-/// A property that cannot be obeyed, and what to do about it.
+/// An invalid or unsupported property.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name}: {reason}")]
 pub struct Refusal {
-    /// The property.
+    /// The name of the property.
     pub name: String,
-    /// What is wrong, and what to do.
+    /// The problem and, if there is one, its remedy.
     pub reason: String,
 }
 

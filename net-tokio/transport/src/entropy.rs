@@ -1,9 +1,9 @@
-//! What nobody can guess.
+//! Cryptographically secure random numbers.
 
-/// 128 random bits.
+/// Returns 128 random bits from the operating system.
 ///
 /// # Errors
-/// When the system has none.
+/// Fails if `getrandom` fails.
 pub fn entropy() -> std::io::Result<u128> {
     let mut bytes = [0; 16];
     let mut filled = 0;

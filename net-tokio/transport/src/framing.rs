@@ -1,49 +1,50 @@
-//! Kafka's framing: a 4-byte length, then that many bytes.
+//! Kafka's framing: a 4-byte length prefix followed by that many bytes.
 //!
-//! Owns a connection's input buffer. A claimed length gets no more room than twice the frame before it:
-//! beyond that the buffer grows with the bytes that arrive. Every method may be dropped half way and
-//! called again.
+//! The reader owns a connection's input buffer. A length prefix alone allocates at most twice the
+//! size of the previous frame. Beyond that, the buffer grows as bytes arrive. All async methods are
+//! cancel safe.
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Bytes of the length in front of a frame.
+/// The size of the length prefix.
 const PREFIX: usize = 4;
-/// Space made before a read when nothing is known about what comes.
+/// The capacity to reserve before a read when the frame size is unknown.
 const READ_STEP: usize = 8 * 1024;
-/// Less space than this is not worth a read.
+/// The minimum spare capacity for a read.
 const READ_ROOM_MIN: usize = 1024;
-/// Space made before a read inside a large frame at most; it doubles with what has arrived.
+/// The maximum capacity to reserve before a read within a large frame. Up to this limit, it doubles
+/// as bytes arrive.
 const LARGE_READ_STEP: usize = 256 * 1024;
-/// The longest frame for which space is made before its bytes have come.
+/// The largest frame whose buffer is allocated before its bytes arrive.
 const BELIEVED_BYTES_MAX: usize = 2 << 20;
-/// How much of later requests is taken in while one is being answered.
+/// The maximum number of bytes to read ahead while a request is in flight.
 pub const READ_AHEAD_BYTES: usize = 64 * 1024;
 
-/// Why no frame comes.
+/// An error while reading a frame.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The length is negative, zero or above `socket.request.max.bytes`.
-    #[error("frame of {length} bytes, allowed are 1 to {max_bytes}")]
+    #[error("invalid frame size {length}: must be between 1 and {max_bytes} bytes")]
     Length {
         /// The size prefix that was received.
         length: i32,
         /// The configured limit.
         max_bytes: usize,
     },
-    /// The peer closed inside a frame.
-    #[error("closed in the middle of a frame")]
+    /// The peer closed the connection within a frame.
+    #[error("the peer closed the connection in the middle of a frame")]
     Truncated,
     /// The socket failed.
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }
 
-/// Reads frames off a stream.
+/// Reads frames from a stream.
 pub struct FrameReader {
     buffer: BytesMut,
     max_bytes: usize,
-    /// The length of the frame before.
+    /// The length of the previous frame.
     last_bytes: usize,
 }
 
@@ -53,12 +54,13 @@ impl FrameReader {
         Self { buffer: BytesMut::new(), max_bytes, last_bytes: 0 }
     }
 
-    /// Changes how long the frames to come may be.
+    /// Sets the maximum size of subsequent frames.
     pub fn limit(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
     }
 
-    /// The length of the next frame; `None` when the peer closed between frames.
+    /// Reads the length of the next frame. Returns `None` if the peer closed the connection between
+    /// frames.
     pub async fn length<R>(&mut self, stream: &mut R) -> Result<Option<usize>, FrameError>
     where
         R: AsyncRead + Unpin,
@@ -77,42 +79,44 @@ impl FrameReader {
         }
     }
 
-    /// Space for a read, in the buffer of the frames before as long as it has some.
+    /// Reserves capacity for a read, reusing the current allocation while it has enough left.
     fn make_room(&mut self) {
         if self.buffer.capacity() - self.buffer.len() < READ_ROOM_MIN {
             self.buffer.reserve(READ_STEP);
         }
     }
 
-    /// Bytes that have arrived and were not taken.
+    /// Returns the number of buffered bytes.
     pub fn buffered(&self) -> usize {
         self.buffer.len()
     }
 
-    /// How much of the frame whose length [`Self::length`] told is still to come.
+    /// Returns the number of bytes that are still missing from the frame whose length
+    /// [`Self::length`] returned.
     pub fn missing(&self, length: usize) -> usize {
         (PREFIX + length).saturating_sub(self.buffer.len())
     }
 
-    /// How much of it is drawn for the next read: no more than has arrived, but for the first
-    /// bytes, so that a claimed length is worth nothing.
+    /// Returns the number of bytes to reserve for the next read. Except for the first read, this is
+    /// at most the number already received, so that a length prefix alone reserves little memory.
     pub fn step(&self, length: usize) -> usize {
         self.missing(length).min(self.buffer.len().clamp(READ_STEP, LARGE_READ_STEP))
     }
 
-    /// Whether a large frame gets a buffer of its size at once. One that grows by doubling is copied
-    /// again and again, and its batches keep up to twice their size alive.
+    /// Returns whether the buffer for a large frame is allocated at its full size immediately. A
+    /// buffer that grows by doubling is copied repeatedly, and its batches keep up to twice their
+    /// size allocated.
     fn is_believed(&self, length: usize) -> bool {
         length > READ_AHEAD_BYTES && length <= BELIEVED_BYTES_MAX.min(2 * self.last_bytes)
     }
 
-    /// Takes in some of it.
+    /// Reads more bytes of the current frame.
     pub async fn read_some<R>(&mut self, stream: &mut R, length: usize) -> Result<(), FrameError>
     where
         R: AsyncRead + Unpin,
     {
         if self.is_believed(length) && self.buffer.capacity() < PREFIX + length {
-            // With room for the next frame's length, which saves a read.
+            // Leave space for the next length prefix, which saves a read.
             let mut whole = BytesMut::with_capacity(PREFIX + length + PREFIX);
             whole.extend_from_slice(&self.buffer);
             self.buffer = whole;
@@ -124,7 +128,7 @@ impl FrameReader {
         }
     }
 
-    /// The whole of it, without its length.
+    /// Reads the rest of the frame and returns it without its length prefix.
     pub async fn body<R>(&mut self, stream: &mut R, length: usize) -> Result<Bytes, FrameError>
     where
         R: AsyncRead + Unpin,
@@ -135,15 +139,16 @@ impl FrameReader {
         Ok(self.take(length))
     }
 
-    /// The frame without its length, of which nothing is missing.
+    /// Removes a completely received frame from the buffer and returns it without its length
+    /// prefix.
     pub fn take(&mut self, length: usize) -> Bytes {
         self.last_bytes = length;
         self.buffer.advance(PREFIX);
         self.buffer.split_to(length).freeze()
     }
 
-    /// Takes in bytes of later requests, up to [`READ_AHEAD_BYTES`], and returns when the peer is
-    /// gone. Never returns while the read-ahead is full.
+    /// Reads ahead up to [`READ_AHEAD_BYTES`] and returns when the peer disconnects. Never returns
+    /// once the read-ahead buffer is full.
     pub async fn watch<R>(&mut self, stream: &mut R)
     where
         R: AsyncRead + Unpin,
@@ -173,17 +178,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn two_pipelined_frames_come_out_one_after_the_other() {
+    async fn pipelined_frames_are_read_in_order() {
         let mut reader = FrameReader::new(100);
-        let first = next(&mut reader, b"\0\0\0\x02ab\0\0\0\x01c").await.expect("a frame");
+        let first = next(&mut reader, b"\0\0\0\x02ab\0\0\0\x01c").await.expect("valid frame");
         assert_eq!(first.as_deref(), Some(&b"ab"[..]));
-        let second = next(&mut reader, b"").await.expect("a frame");
+        let second = next(&mut reader, b"").await.expect("valid frame");
         assert_eq!(second.as_deref(), Some(&b"c"[..]));
-        assert!(next(&mut reader, b"").await.expect("a clean end").is_none());
+        assert!(next(&mut reader, b"").await.expect("clean end of stream").is_none());
     }
 
     #[tokio::test]
-    async fn lengths_out_of_bounds_are_refused_before_anything_is_read() {
+    async fn invalid_length_is_rejected_before_the_body_is_read() {
         let table: [&[u8; 4]; 4] =
             [&[0, 0, 0, 0], &[0xff, 0xff, 0xff, 0xff], &[0, 0, 0, 101], &[0x7f, 0xff, 0xff, 0xff]];
         for prefix in table {
@@ -193,19 +198,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_that_arrives_byte_by_byte_is_whole() {
+    async fn frame_is_reassembled_from_single_bytes() {
         let (mut far, mut near) = tokio::io::duplex(1);
         let sender = tokio::spawn(async move {
-            far.write_all(b"\0\0\0\x05hello").await.expect("the reader lives");
+            far.write_all(b"\0\0\0\x05hello").await.expect("the reader is open");
         });
         let mut reader = FrameReader::new(100);
-        let length = reader.length(&mut near).await.expect("a length").expect("no end");
-        assert_eq!(&reader.body(&mut near, length).await.expect("a body")[..], b"hello");
-        sender.await.expect("no panic");
+        let length =
+            reader.length(&mut near).await.expect("valid length").expect("the stream is open");
+        assert_eq!(&reader.body(&mut near, length).await.expect("complete body")[..], b"hello");
+        sender.await.expect("the sender does not panic");
     }
 
     #[tokio::test]
-    async fn a_large_claim_allocates_nothing_before_its_bytes_come() {
+    async fn large_length_prefix_alone_allocates_little_memory() {
         let mut reader = FrameReader::new(100_000_000);
         let refused = next(&mut reader, b"\x05\xf5\xe1\x00abc").await;
         assert!(matches!(refused, Err(FrameError::Truncated)));
@@ -213,11 +219,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_claim_is_believed_up_to_twice_the_frame_before() {
+    async fn preallocation_is_limited_to_twice_the_previous_frame() {
         let first = [&100_000_u32.to_be_bytes()[..], &[7; 100_000]].concat();
         for (claim, room) in [(200_000_u32, 200_004..200_100), (200_001, 0..100_000)] {
             let mut reader = FrameReader::new(100_000_000);
-            next(&mut reader, &first).await.expect("a frame");
+            next(&mut reader, &first).await.expect("valid frame");
             reader.buffer = BytesMut::new();
             assert!(next(&mut reader, &claim.to_be_bytes()).await.is_err());
             assert!(room.contains(&reader.buffer.capacity()), "{claim}");
@@ -225,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_the_peer_is_seen_while_an_answer_is_awaited() {
+    async fn disconnect_is_detected_while_a_request_is_in_flight() {
         let (far, mut near) = tokio::io::duplex(64);
         let mut reader = FrameReader::new(100);
         drop(far);

@@ -1,20 +1,20 @@
-//! `ssl.principal.mapping.rules`: makes a user's name of the subject of its certificate, as Apache
-//! Kafka's `SslPrincipalMapper` does.
+//! `ssl.principal.mapping.rules`: maps a certificate's subject to a user name, like Apache Kafka's
+//! `SslPrincipalMapper`.
 //!
-//! Rules are tried in their order. The text is cut into rules by the same patterns as there, so that
-//! odd ones mean the same, or are refused.
+//! The rules are tried in order. The property is split into rules with the same patterns as in
+//! Kafka, so that unusual rules have the same meaning or are rejected.
 
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-/// The rules of a listener.
+/// The principal mapping rules of a listener.
 #[derive(Debug)]
 pub struct Rules(Vec<Rule>);
 
 #[derive(Debug)]
 enum Rule {
-    /// The subject itself.
+    /// Uses the subject unchanged.
     Default,
     Replace {
         pattern: Regex,
@@ -33,10 +33,10 @@ enum Case {
 
 const RULE: &str = r"(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?).*?|(?:.*?)";
 static SPLITTER: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(&format!(r"\s*({RULE})\s*(?:,\s*|$)")).expect("a constant pattern")
+    Regex::new(&format!(r"\s*({RULE})\s*(?:,\s*|$)")).expect("the pattern is valid")
 });
 static PARSER: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(&format!(r"\A(?:{RULE})")).expect("a constant pattern"));
+    LazyLock::new(|| Regex::new(&format!(r"\A(?:{RULE})")).expect("the pattern is valid"));
 
 impl Default for Rules {
     fn default() -> Self {
@@ -45,18 +45,22 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Reads them; DEFAULT where there are none.
+    /// Parses the rules. `None` means `DEFAULT`.
     pub fn read(text: Option<&str>) -> Result<Self, String> {
         let mut rules = Vec::new();
         for found in SPLITTER.captures_iter(text.unwrap_or("DEFAULT").trim()) {
             let rule = found.get(1).map_or("", |rule| rule.as_str());
             let parts = PARSER.captures(rule).filter(|parts| parts[0].len() == rule.len());
-            let parts = parts.ok_or_else(|| format!("`{rule}` is no rule"))?;
+            let parts = parts.ok_or_else(|| {
+                format!("invalid rule `{rule}`; expected DEFAULT or RULE:pattern/replacement/[L|U]")
+            })?;
             if parts.get(1).is_some() {
                 rules.push(Rule::Default);
             } else if let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) {
                 let compiled = |pattern: &str| {
-                    Regex::new(pattern).map_err(|error| format!("`{rule}` cannot be used: {error}"))
+                    Regex::new(pattern).map_err(|error| {
+                        format!("invalid regular expression in rule `{rule}`: {error}")
+                    })
                 };
                 let whole = compiled(&format!(r"\A(?:{})\z", pattern.as_str()))?;
                 let pattern = compiled(pattern.as_str())?;
@@ -72,11 +76,12 @@ impl Rules {
         Ok(Self(rules))
     }
 
-    /// The name for a subject; `None` when no rule is for it.
+    /// Returns the user name for a subject, or `None` if no rule matches.
     pub fn name(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
-            // The pattern is for the whole subject; what it replaces may be parts of it.
+            // The pattern must match the whole subject, but the replacement applies to every match
+            // within it.
             Rule::Replace { whole, .. } if !whole.is_match(subject) => None,
             Rule::Replace { pattern, replacement, case, .. } => {
                 let name = replaced(subject, pattern, replacement)?;
@@ -90,8 +95,8 @@ impl Rules {
     }
 }
 
-/// A text with everything replaced that a pattern finds. As in Java, an empty match behind another
-/// one counts. `None` when the replacement names a group that there is not.
+/// Replaces all matches of a pattern. As in Java, an empty match directly after another match
+/// counts. Returns `None` if the replacement refers to a group that does not exist.
 fn replaced(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
     let (mut result, mut copied, mut from) = (String::new(), 0, 0);
     while let Some(found) = pattern.captures_at(text, from) {
@@ -109,8 +114,9 @@ fn replaced(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
     Some(result)
 }
 
-/// Appends a replacement: `$1` stands for a group, a backslash takes the next character as it is. As in
-/// Apache Kafka, `$` before a number of no group is itself, if the pattern has groups at all.
+/// Appends a replacement, in which `$1` refers to a group and a backslash escapes the next
+/// character. As in Apache Kafka, a reference to a missing group is kept literally if the pattern
+/// has any groups.
 fn expand(result: &mut String, found: &Captures<'_>, replacement: &str) -> Option<()> {
     let groups = found.len() - 1;
     let mut left = replacement.chars().peekable();
@@ -144,7 +150,7 @@ fn expand(result: &mut String, found: &Captures<'_>, replacement: &str) -> Optio
     Some(())
 }
 
-/// Body of a fuzz target: any bytes as rules and a subject.
+/// The fuzz target for rules and a subject.
 pub(crate) fn fuzz(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let (rules, subject) = text.split_once('\n').unwrap_or((&text, "CN=a,O=b"));
@@ -162,7 +168,7 @@ mod tests {
     const ALICE: &str = "CN=Alice,OU=clients,O=Example";
 
     #[test]
-    fn names_are_made_as_apache_kafka_makes_them() {
+    fn principal_names_match_apache_kafka() {
         for (rules, subject, expected) in [
             (None, ALICE, Some(ALICE)),
             (Some("DEFAULT"), ALICE, Some(ALICE)),
@@ -184,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_is_refused() {
+    fn invalid_rule_is_rejected() {
         for text in ["DEFAULTS", "RULE:a", "RULE:a/b", "RULE:(/b/", "x,DEFAULT", "RULE:a/b/LU"] {
             assert!(Rules::read(Some(text)).is_err(), "{text}");
         }
@@ -192,7 +198,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_rules_are_read_or_refused(text: String, pattern in "[.*$a-c()=^]*", with in "[$0-9x\\\\]*") {
+        fn arbitrary_rules_do_not_panic(text: String, pattern in "[.*$a-c()=^]*", with in "[$0-9x\\\\]*") {
             fuzz(text.as_bytes());
             fuzz(format!("RULE:{pattern}/{with}/L\nabc=a").as_bytes());
         }

@@ -1,4 +1,4 @@
-//! Properties as they were written, and those of one listener over the general ones.
+//! Raw property values, and views in which listener-specific properties override the general ones.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -15,38 +15,38 @@ impl Properties {
         self.0.insert(name.to_owned(), value.trim().to_owned());
     }
 
-    /// A property's value; `None` when it is not set, or to nothing.
+    /// Returns the value of a property, or `None` if it is unset or empty.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Returns whether the property is set.
+    /// Returns whether the property is set, even to an empty value.
     pub fn is_named(&self, name: &str) -> bool {
         self.0.contains_key(name)
     }
 
-    /// The names that begin so, without that beginning.
+    /// Returns the names that start with `prefix`, with the prefix removed.
     pub(crate) fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.keys().filter_map(move |name| name.strip_prefix(prefix))
     }
 
-    /// As one listener sees them.
+    /// Returns the view of the properties for one listener.
     pub fn of_listener(&self, name: &str) -> Scope<'_> {
         let own = format!("listener.name.{}.", name.to_lowercase());
         Scope { properties: self, own: vec![own] }
     }
 }
 
-/// The properties with one listener's own in the place of general ones.
+/// A view of the properties in which prefixed properties override the general ones.
 #[derive(Clone, Debug)]
 pub struct Scope<'a> {
     properties: &'a Properties,
-    /// Beginnings of names that go before general ones, the narrowest first.
+    /// The prefixes that override the general properties, most specific first.
     own: Vec<String>,
 }
 
 impl<'a> Scope<'a> {
-    /// As one SASL mechanism of the listener sees them.
+    /// Returns the view for one SASL mechanism of the listener.
     pub fn of_mechanism(&self, mechanism: &str) -> Self {
         let narrowest = self.own.first().map_or("", String::as_str);
         let mut own = vec![format!("{narrowest}{}.", mechanism.to_lowercase())];
@@ -54,62 +54,66 @@ impl<'a> Scope<'a> {
         Self { properties: self.properties, own }
     }
 
-    /// The full name under which a property is set; its general one if it is not.
+    /// Returns the full name under which a property is set, or its general name if it has no
+    /// override.
     pub(crate) fn name_of(&self, name: &str) -> String {
         let own = self.own.iter().map(|prefix| format!("{prefix}{name}"));
         let mut set = own.filter(|full| self.properties.is_named(full));
         set.next().unwrap_or_else(|| name.to_owned())
     }
 
-    /// The full name of a property for this scope alone.
+    /// Returns the name of a property with this scope's most specific prefix.
     pub(crate) fn own_name(&self, name: &str) -> String {
         format!("{}{name}", self.own.first().map_or("", String::as_str))
     }
 
-    /// A property's value; `None` when it is not set, or to nothing.
+    /// Returns the effective value of a property, or `None` if it is unset or empty.
     pub fn get(&self, name: &str) -> Option<&'a str> {
         self.properties.get(&self.name_of(name))
     }
 
-    /// Whether it is set, and to nothing.
+    /// Returns whether a property is set to an empty value.
     pub(crate) fn is_set_to_nothing(&self, name: &str) -> bool {
         let full = self.name_of(name);
         self.properties.is_named(&full) && self.properties.get(&full).is_none()
     }
 
-    /// Its value for this scope alone.
+    /// Returns the value that is set with this scope's most specific prefix, ignoring the general
+    /// property.
     pub fn own(&self, name: &str) -> Option<&'a str> {
         self.properties.get(&self.own_name(name))
     }
 
-    /// Its value, or what it is when it is not set.
+    /// Parses the value of a property, or returns `default` if it is unset.
     pub fn parsed<T: FromStr>(&self, name: &str, default: T) -> Result<T, Refusal> {
         match self.get(name) {
             None => Ok(default),
             Some(value) => {
-                value.parse().map_err(|_| self.refuse(name, format!("`{value}` is no value of it")))
+                value.parse().map_err(|_| self.refuse(name, format!("invalid value `{value}`")))
             }
         }
     }
 
-    /// Its value, which is `true` or `false`.
+    /// Parses a boolean property, which defaults to false.
     pub(crate) fn is_true(&self, name: &str) -> Result<bool, Refusal> {
         let value = self.get(name).unwrap_or("false").to_lowercase();
-        value.parse().map_err(|_| self.refuse(name, format!("`{value}` is neither true nor false")))
+        value.parse().map_err(|_| {
+            self.refuse(name, format!("invalid value `{value}`; expected true or false"))
+        })
     }
 
-    /// The words of a list.
+    /// Returns the items of a comma-separated list.
     pub(crate) fn list(&self, name: &str) -> impl Iterator<Item = &'a str> {
         let words = self.get(name).unwrap_or_default().split(',').map(str::trim);
         words.filter(|word| !word.is_empty())
     }
 
-    /// Says of a property what is wrong, under the name that it has where it is set.
+    /// Creates an error for a property, using the full name under which it is set.
     pub fn refuse(&self, name: &str, reason: impl Into<String>) -> Refusal {
         Refusal::new(&self.name_of(name), reason)
     }
 
-    /// As [`refuse`](Self::refuse), of a property that holds for this scope alone.
+    /// Like [`Self::refuse`], but always uses this scope's most specific prefix.
     pub fn refuse_own(&self, name: &str, reason: impl Into<String>) -> Refusal {
         Refusal::new(&self.own_name(name), reason)
     }
@@ -120,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_narrowest_setting_holds_and_is_named_in_a_refusal() {
+    fn most_specific_property_wins_and_is_named_in_errors() {
         let mut properties = Properties::default();
         for (name, value) in [
             ("ssl.client.auth", "none"),
@@ -136,12 +140,16 @@ mod tests {
         assert_eq!(inside.get("ssl.client.auth"), Some("required"));
         assert_eq!(other.get("ssl.client.auth"), Some("none"));
         assert_eq!(other.own("ssl.client.auth"), None);
-        assert_eq!(inside.get("ssl.key.password"), None, "set to nothing");
+        assert_eq!(
+            inside.get("ssl.key.password"),
+            None,
+            "an empty override hides the general value"
+        );
         let plain = inside.of_mechanism("PLAIN");
-        let refused = plain.parsed("connections.max.reauth.ms", 0_u64).expect_err("no number");
+        let refused = plain.parsed("connections.max.reauth.ms", 0_u64).expect_err("not a number");
         assert_eq!(refused.name, "listener.name.inside.plain.connections.max.reauth.ms");
         let scram = inside.of_mechanism("SCRAM-SHA-256");
         assert_eq!(scram.parsed("connections.max.reauth.ms", 0_u64), Ok(1));
-        assert_eq!(scram.get("ssl.client.auth"), Some("required"), "the listener's");
+        assert_eq!(scram.get("ssl.client.auth"), Some("required"), "the listener's value applies");
     }
 }

@@ -1,34 +1,38 @@
-//! Where tokio and madsim differ, and nowhere else.
+//! Hides the differences between tokio and madsim.
 //!
-//! `Cargo.toml` gives the name `tokio` to one or the other. What this file adds is the one thing
-//! they cannot share: a real broker gives the node and each file lane a thread of its own, a
-//! simulated one must have no threads at all and runs them as tasks. madsim's traps that the rest
-//! of the crate respects: flush after every answer (its streams send nothing before), no
-//! `into_split`, `biased` in every `select!`, no `tokio::fs`, no blocking pool.
+//! `Cargo.toml` maps the name `tokio` to one of the two. The remaining difference is threading: a
+//! real broker runs the node and each I/O worker on a dedicated thread, whereas a simulated broker
+//! must not use threads and runs them as tasks.
+//!
+//! Code that is built for madsim must follow these rules:
+//!
+//! * Flush after every response, because madsim's streams send nothing before a flush.
+//! * Use `biased` in every `select!`.
+//! * Do not use `into_split`, `tokio::fs` or the blocking pool.
 
 use std::future::Future;
 
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-/// Ends when the worker it belongs to has ended.
+/// A handle for waiting until a worker has finished.
 pub struct Worker {
     ended: oneshot::Receiver<()>,
 }
 
 impl Worker {
-    /// Waits for the worker's end.
+    /// Waits until the worker has finished.
     pub async fn ended(self) {
-        // The sender is dropped with the worker; both say the same.
-        self.ended.await.unwrap_or(());
+        // An error means that the worker dropped the sender, so it has finished in either case.
+        let _ = self.ended.await;
     }
 }
 
-/// Runs a future on a thread of its own, which may therefore block. A panic in it ends the
-/// process, after the panic's message was printed.
+/// Runs a future on a dedicated thread, where it may block. A panic aborts the process after its
+/// message is printed.
 ///
 /// # Errors
-/// When the operating system refuses the thread.
+/// Fails if the runtime or the thread cannot be created.
 #[cfg(not(madsim))]
 pub fn dedicated(
     name: &str,
@@ -38,10 +42,11 @@ pub fn dedicated(
     on_thread(name, runtime, work)
 }
 
-/// The same for a future that serves sockets. A panic in a task that it spawns ends only that task.
+/// Like [`dedicated`], but with network I/O enabled. A panic in a task that the future spawns ends
+/// only that task.
 ///
 /// # Errors
-/// When the operating system refuses the thread.
+/// Fails if the runtime or the thread cannot be created.
 #[cfg(not(madsim))]
 pub fn serving(
     name: &str,
@@ -62,9 +67,11 @@ fn on_thread(
         let guard = AbortOnPanic;
         runtime.block_on(work);
         drop(guard);
-        // What it left open, such as sockets, is closed when others learn that it has ended.
+        // Drop the runtime first, so that its sockets are closed when the worker is reported as
+        // finished.
         drop(runtime);
-        done.send(()).unwrap_or(());
+        // The handle may have been dropped.
+        let _ = done.send(());
     })?;
     Ok(Worker { ended })
 }
@@ -72,7 +79,7 @@ fn on_thread(
 /// Runs a future as a task of the simulated node.
 ///
 /// # Errors
-/// Never; the signature is the one of the real runtime.
+/// Never fails. The signature matches that of the real runtime.
 #[cfg(madsim)]
 pub fn dedicated(
     _name: &str,
@@ -81,13 +88,14 @@ pub fn dedicated(
     let (done, ended) = oneshot::channel();
     tokio::spawn(async move {
         work.await;
-        done.send(()).unwrap_or(());
+        // The handle may have been dropped.
+        let _ = done.send(());
     });
     Ok(Worker { ended })
 }
 
-/// Does what must not go on after a panic: a panic in it ends the process, after the panic's message
-/// was printed, on whichever thread and in whichever task it is.
+/// Runs `work` and aborts the process if it panics, on any thread or task. The panic message is
+/// printed first.
 #[cfg(not(madsim))]
 pub fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
     let guard = AbortOnPanic;
@@ -96,25 +104,25 @@ pub fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Does what must not go on after a panic: a panic of a simulated node fails the simulation anyway.
+/// Runs `work`. A panic in a simulated node already fails the simulation.
 #[cfg(madsim)]
 pub(crate) fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
     work()
 }
 
-/// Lets so many connections wait to be accepted, as far as the system allows it.
+/// Sets the listen backlog, up to the system's limit.
 #[cfg(not(madsim))]
 pub fn set_backlog(listener: &TcpListener, connections: i32) {
     if let Err(error) = rustix::net::listen(listener, connections) {
-        tracing::debug!(%error, "a listener keeps its short queue");
+        tracing::debug!(%error, "failed to set the listen backlog; keeping the default");
     }
 }
 
-/// A simulated listener has no such bound.
+/// Does nothing, because a simulated listener has no backlog limit.
 #[cfg(madsim)]
 pub(crate) const fn set_backlog(_listener: &TcpListener, _connections: i32) {}
 
-/// Ends the process when it is dropped by a panic.
+/// A guard that aborts the process if it is dropped during a panic.
 #[cfg(not(madsim))]
 struct AbortOnPanic;
 
@@ -137,21 +145,22 @@ mod tests {
     const ABORTED: i32 = 6;
 
     #[test]
-    #[ignore = "ends its process; run by the test below in one of its own"]
-    fn a_worker_that_panics() {
-        let worker = dedicated("node", async { panic!("a broken invariant") }).expect("a thread");
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    #[ignore = "aborts its process; the next test runs it in a subprocess"]
+    fn worker_panics() {
+        let worker = dedicated("node", async { panic!("injected panic") }).expect("start a thread");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().build().expect("build a runtime");
         runtime.block_on(worker.ended());
     }
 
     #[test]
-    fn a_panic_of_a_worker_ends_the_process() {
-        let status = Command::new(std::env::current_exe().expect("this program"))
-            .args(["--ignored", "--exact", "rt::tests::a_worker_that_panics"])
+    fn worker_panic_aborts_the_process() {
+        let status = Command::new(std::env::current_exe().expect("path of the test binary"))
+            .args(["--ignored", "--exact", "runtime::tests::worker_panics"])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .status()
-            .expect("it runs");
+            .expect("run the test binary");
         assert_eq!(status.signal(), Some(ABORTED), "{status}");
     }
 }

@@ -1,4 +1,4 @@
-//! Transactions of one record each: how long they take, how many there are, and their PUTs.
+//! Measures single-record transactions: latency, throughput and PUTs per commit.
 
 use std::io::Write;
 use std::time::Duration;
@@ -12,19 +12,21 @@ use super::Members;
 use super::requests::Requests;
 use super::topic::{self, TOPIC};
 
-/// As a client of today.
+/// The behaviour of a current Kafka client.
 const KIND: Kind = Kind { protocol: Protocol::V2, resends: true, timeout_ms: 60_000 };
 const MANY: usize = 100;
-/// Long enough for the markers of a transaction: one that follows at once waits for them.
+/// A pause that is long enough for a transaction's markers to be written. A transaction that starts
+/// immediately has to wait for them.
 const REST: Duration = Duration::from_millis(300);
 
 pub(super) async fn table(bench: &Members, out: &mut impl Write) -> Result<(), ClientError> {
     writeln!(
         out,
-        "| | producers | commits a second | transaction, median ms | 99 % | EndTxn, median ms \
-         | PUTs a commit | PUT, mean ms |\n|---|---|---:|---:|---:|---:|---:|---:|"
+        "| | producers | commits per second | transaction, median ms | p99 ms | EndTxn, \
+             median ms | PUTs per commit | PUT, mean ms \
+             |\n|---|---|---:|---:|---:|---:|---:|---:|"
     )?;
-    rows(bench, &Crowd::alone(&bench.plan).await?, "one node, fsync", out).await?;
+    rows(bench, &Crowd::alone(&bench.plan).await?, "standalone, fsync", out).await?;
     let crowd = Crowd::start(&bench.plan).await?;
     for &delay in bench.delays(&crowd) {
         crowd.to_bucket(Way::Slow(delay));
@@ -33,14 +35,14 @@ pub(super) async fn table(bench: &Members, out: &mut impl Write) -> Result<(), C
     Ok(writeln!(out)?)
 }
 
-/// So many producers that have their identities.
+/// Returns `count` initialized producers.
 pub(super) async fn producers(crowd: &Crowd, count: usize) -> Result<Vec<Producer>, ClientError> {
     let bootstrap = crowd.bootstrap();
     let ids: Vec<_> = (0..count).map(|number| format!("bench-{number}")).collect();
     try_join_all(ids.iter().map(|id| Producer::begin(&bootstrap, id, KIND))).await
 }
 
-/// How long a transaction took, and its EndTxn.
+/// Runs one transaction and returns the latency of the whole transaction and of its EndTxn.
 pub(super) async fn commit(
     producer: &mut Producer,
     partition: i32,
@@ -61,7 +63,7 @@ async fn rows(
     let partitions = bench.plan.members.into();
     topic::create(crowd, partitions).await?;
     let mut producers = producers(crowd, MANY).await?;
-    // Warms up: all find their ways, and open their connections.
+    // Warm up, so that all producers discover the leaders and open their connections.
     for partition in 0..partitions {
         try_join_all(producers.iter_mut().map(|producer| commit(producer, partition))).await?;
     }
@@ -71,7 +73,8 @@ async fn rows(
         let all = producers.iter_mut().take(count).zip(0..).map(async |(producer, mut turn)| {
             let mut times = Vec::new();
             while times.is_empty() || began.elapsed() < bench.round {
-                // Its coordinator leads some of the partitions and not others.
+                // Rotate through the partitions, because the producer's coordinator leads only some
+                // of them.
                 times.push(commit(producer, turn % partitions).await?);
                 turn += 1;
                 if let Some(rest) = rest {
@@ -90,7 +93,7 @@ async fn rows(
         writeln!(
             out,
             "| {title} | {count}{} | {:.1} | {:.1} | {:.1} | {:.1} | {} |",
-            if rest.is_some() { ", with rests" } else { "" },
+            if rest.is_some() { ", with pauses" } else { "" },
             commits / seconds,
             quantile_ms(&mut whole, 50),
             quantile_ms(&mut whole, 99),

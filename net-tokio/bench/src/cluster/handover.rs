@@ -1,4 +1,4 @@
-//! A member that leads a thousand partitions gets SIGTERM, while producers write to them.
+//! Sends SIGTERM to a broker that leads a thousand partitions while producers write to them.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -12,10 +12,11 @@ use super::{Rows, commits, topic};
 use crate::produce_template::PRODUCE_VERSION;
 
 const PARTITIONS_OF_EACH: i32 = 1_000;
-/// In each partition: an empty one would be too easy to move.
+/// The number of records per partition. Empty partitions would be unrealistically cheap to hand
+/// over.
 const RECORDS: usize = 10;
 const PRODUCERS: usize = 4;
-/// How long they write before and after.
+/// The time for which the producers write before and after the handover.
 const MARGIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
@@ -51,9 +52,12 @@ pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
     let failed = format!("{} of {PRODUCERS}{}", errors.len(), errors.concat());
     let seconds = |time: Duration| format!("{:.2} s", time.as_secs_f64());
     Ok(vec![
-        (format!("after SIGTERM others serve its {} partitions", moving.len()), seconds(moved?)),
-        ("its process has ended".to_owned(), seconds(stopped?)),
-        ("the longest transaction meanwhile".to_owned(), seconds(longest.get())),
-        ("producers that failed".to_owned(), failed),
+        (
+            format!("time after SIGTERM until other brokers serve its {} partitions", moving.len()),
+            seconds(moved?),
+        ),
+        ("time until its process exits".to_owned(), seconds(stopped?)),
+        ("longest transaction during the handover".to_owned(), seconds(longest.get())),
+        ("failed producers".to_owned(), failed),
     ])
 }

@@ -1,8 +1,8 @@
-//! `verdict bench --members`: what a cluster over a bucket costs, in time and in requests.
+//! `verdict bench --brokers`: measures the latency and the bucket requests of a cluster.
 //!
-//! Each workload gets a new cluster of child processes. Relays before the bucket make every request to it
-//! late, so a server on the same machine stands in for one that is far away. Requests are those that the
-//! members count themselves ([`requests`]).
+//! Each workload gets a new cluster of child processes. Proxies in front of the bucket delay every
+//! request, so that a local object store can stand in for a remote one. The request counts come
+//! from the brokers' own metrics (see `requests`).
 
 mod commits;
 mod handover;
@@ -19,34 +19,34 @@ use verdict_torture::local_cluster::{Crowd, Plan, Way};
 
 use self::requests::Requests;
 
-/// Little happens in an idle cluster, so it is watched for so many rounds.
+/// The number of rounds for which an idle cluster is measured, because it sends few requests.
 const IDLE_ROUNDS: u32 = 10;
 /// The workloads of the second table.
 const OTHERS: [&str; 3] = ["idle", "records", "handover"];
 
-/// What to measure.
+/// The configuration of a cluster benchmark.
 pub struct Members {
     /// The cluster to start.
     pub plan: Plan,
-    /// What is added to each request to the bucket. Commits are measured at each, all else at the
-    /// middle one.
+    /// The delays to add to each bucket request. Commits are measured at every delay, and the other
+    /// workloads at the middle one.
     pub delays: Vec<Duration>,
-    /// How long commits are counted for one row.
+    /// The duration of the measurement for one row of the commit table.
     pub round: Duration,
     /// Selects workloads by name.
     pub workloads: Regex,
 }
 
-/// What was measured, and what came out.
+/// Table rows of a description and a result.
 type Rows = Vec<(String, String)>;
 
 impl Members {
-    /// Whether any workload is asked for.
+    /// Returns whether the pattern selects any workload.
     pub fn has_work(&self) -> bool {
         OTHERS.iter().chain(&["commits"]).any(|name| self.workloads.is_match(name))
     }
 
-    /// Measures, and writes tables in Markdown.
+    /// Runs the selected workloads and writes Markdown tables.
     pub async fn run(&self, out: &mut impl Write) -> Result<(), ClientError> {
         if self.workloads.is_match("commits") {
             commits::table(self, out).await?;
@@ -70,13 +70,13 @@ impl Members {
         Ok(())
     }
 
-    /// A bucket without relays is measured as it is.
+    /// Returns the delays to measure. Without proxies, no delay can be added.
     fn delays(&self, crowd: &Crowd) -> &[Duration] {
         if crowd.relays_bucket() { &self.delays } else { &[Duration::ZERO] }
     }
 
     fn title(&self, delay: Duration) -> String {
-        format!("{} members, bucket + {} ms", self.plan.members, delay.as_millis())
+        format!("{} brokers, bucket + {} ms", self.plan.members, delay.as_millis())
     }
 
     async fn idle(&self, crowd: &Crowd) -> Result<Rows, ClientError> {
@@ -85,6 +85,6 @@ impl Members {
         tokio::time::sleep(IDLE_ROUNDS * self.round).await;
         let requests = Requests::of(crowd).await?.since(&before);
         let minutes = before.at.elapsed().as_secs_f64() / 60.0 * f64::from(self.plan.members);
-        Ok(vec![("requests of an idle member in a minute".to_owned(), requests.per(minutes))])
+        Ok(vec![("requests per minute of an idle broker".to_owned(), requests.per(minutes))])
     }
 }

@@ -1,5 +1,5 @@
-//! A million records go to one partition. Then its leader is killed, and a consumer reads them from the
-//! member that took over, which has them only in the bucket.
+//! Writes a million records to one partition and kills its leader. A consumer then reads them from
+//! the new leader, which has to load them from the bucket.
 
 use tokio::time::Instant;
 use verdict_client::{ClientError, Place, end};
@@ -12,7 +12,7 @@ use crate::produce_template::PRODUCE_VERSION;
 
 const RECORDS: usize = 1_000_000;
 const RECORDS_OF_A_BATCH: usize = 1_000;
-/// As many as an idempotent producer has under way.
+/// The number of requests that an idempotent producer has in flight.
 const IN_A_ROW: usize = 5;
 
 pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
@@ -39,18 +39,23 @@ pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
         let fetch = consumer.fetch(TOPIC, place, 0).await?;
         if fetch.last_stable != RECORDS as i64 {
             let there = fetch.last_stable;
-            return Err(ClientError::Protocol(format!("{there} of {RECORDS} records are there")));
+            return Err(ClientError::Protocol(format!(
+                "only {there} of {RECORDS} records are available after the takeover"
+            )));
         }
         place.from = end(&fetch);
     }
     Ok(vec![
-        (format!("a million records of {RECORD_BYTES} bytes are written"), written),
-        ("after `kill -9` of their leader another serves them".to_owned(), taken_over),
-        ("a consumer reads them there".to_owned(), cost(crowd, &before).await?),
+        (format!("produce a million records of {RECORD_BYTES} bytes"), written),
+        (
+            "time after `kill -9` of the leader until another broker serves them".to_owned(),
+            taken_over,
+        ),
+        ("consume them from the new leader".to_owned(), cost(crowd, &before).await?),
     ])
 }
 
-/// The place of the member that serves the only partition.
+/// Returns the index of the broker that serves the only partition.
 fn leader(served: &[Vec<i32>]) -> usize {
     served.iter().position(|partitions| !partitions.is_empty()).unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! The requests of all members to the bucket, read from their metrics.
+//! Counts the bucket requests of all brokers, from their metrics.
 
 use std::io;
 use std::time::Duration;
@@ -7,21 +7,21 @@ use tokio::time::Instant;
 use verdict_server::metrics::bucket::OPS;
 use verdict_torture::local_cluster::Crowd;
 
-/// Longer than metrics may be old.
+/// A wait that is longer than the time for which metrics are cached.
 const FRESH_AFTER: Duration = Duration::from_millis(1_100);
 
 #[derive(Clone, Copy)]
 pub(super) struct Requests {
-    /// When they were counted.
+    /// The time at which the counts were read.
     pub(super) at: Instant,
     /// In the order of [`OPS`].
     counts: [f64; OPS.len()],
-    /// The time of all PUTs.
+    /// The total time of all PUTs in milliseconds.
     puts_ms: f64,
 }
 
 impl Requests {
-    /// Since the members' start.
+    /// Reads the counts since the brokers started.
     pub(super) async fn of(crowd: &Crowd) -> io::Result<Self> {
         tokio::time::sleep(FRESH_AFTER).await;
         let mut metrics = String::new();
@@ -42,13 +42,14 @@ impl Requests {
         Self { counts, puts_ms: self.puts_ms - before.puts_ms, ..self }
     }
 
-    /// How many PUTs, and the mean time of one in ms; `None` without any.
+    /// Returns the number of PUTs and their mean time in milliseconds, or `None` if there were
+    /// none.
     pub(super) fn puts(&self) -> Option<(f64, f64)> {
         let [puts, ..] = self.counts;
         (puts > 0.0).then(|| (puts, self.puts_ms / puts))
     }
 
-    /// By the kinds that stores charge for, each divided by `units`.
+    /// Formats the counts by the request types that object stores bill, each divided by `units`.
     pub(super) fn per(&self, units: f64) -> String {
         let [puts, gets, reads, lists, deletes] = self.counts.map(|count| count / units);
         format!("{puts:.0} PUT, {:.0} GET, {lists:.0} LIST, {deletes:.0} DELETE", gets + reads)

@@ -1,5 +1,5 @@
-//! The topic that is measured, and who serves its partitions: not who is said to lead them, but who
-//! answers for them.
+//! The benchmark topic. Finds the broker that serves each partition by sending it a request,
+//! instead of relying on the metadata.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(super) const RECORD_BYTES: usize = 100;
 
 const LIST_OFFSETS_VERSION: i16 = 6;
 const LATEST: i64 = -1;
-/// How long partitions may be without a leader, and how often is asked meanwhile.
+/// The time to wait for partitions to get a leader, and the polling interval.
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -31,13 +31,14 @@ pub(super) async fn connect(member: &Member) -> Result<Client, ClientError> {
     Ok(client)
 }
 
-/// Creates it, and tells for each member which partitions it serves.
+/// Creates the topic and returns the partitions that each broker serves.
 pub(super) async fn create(crowd: &Crowd, partitions: i32) -> Result<Vec<Vec<i32>>, ClientError> {
     Producer::create_topic(&mut connect(&crowd.members[0]).await?, TOPIC, partitions).await?;
     until_served(&crowd.members, (0..partitions).collect()).await
 }
 
-/// Waits until each of these partitions is served by one of these members: which by whom.
+/// Waits until these brokers serve all `missing` partitions, and returns the partitions of each
+/// broker.
 pub(super) async fn until_served(
     members: &[Member],
     mut missing: Vec<i32>,
@@ -55,7 +56,10 @@ pub(super) async fn until_served(
         }
         sleep(PAUSE).await;
     }
-    Err(ClientError::Protocol(format!("nobody serves {} partitions", missing.len())))
+    Err(ClientError::Protocol(format!(
+        "timed out waiting for {} partitions to get a leader",
+        missing.len()
+    )))
 }
 
 async fn served(member: &Member, partitions: &[i32]) -> Result<Vec<i32>, ClientError> {
@@ -74,7 +78,7 @@ async fn served(member: &Member, partitions: &[i32]) -> Result<Vec<i32>, ClientE
     }
 }
 
-/// A Produce of so many records to each of these partitions.
+/// Builds a Produce request with `records` records for each partition.
 pub(super) fn produce(partitions: &[i32], records: usize) -> ProduceRequestData {
     let batch = batch(records);
     let partitions = partitions.iter().map(|index| {
@@ -85,7 +89,7 @@ pub(super) fn produce(partitions: &[i32], records: usize) -> ProduceRequestData 
     ProduceRequestData::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic])
 }
 
-/// Whether all of a Produce was taken.
+/// Checks that no partition of a Produce response has an error.
 pub(super) fn taken(answer: &Response) -> Result<(), ClientError> {
     let Response::Produce(answer) = answer else { return Err(unexpected(answer)) };
     let mut all = answer.responses.iter().flat_map(|topic| &topic.partition_responses);

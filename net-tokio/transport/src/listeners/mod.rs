@@ -1,8 +1,8 @@
-//! Kafka's `listeners` and what belongs to it, so that a broker's properties file says where to
-//! listen here as well.
+//! Parses Kafka's `listeners` and the related properties, so that an existing broker configuration
+//! also works for Verdict.
 //!
-//! Every listener is served that is not the controller's. Names are compared in capitals, as in
-//! Apache Kafka.
+//! All listeners except the controller listeners are served. As in Apache Kafka, names are compared
+//! in upper case.
 
 mod parse;
 mod protocol;
@@ -16,7 +16,7 @@ pub use self::protocol::Protocol;
 use crate::config_error::Refusal;
 use crate::properties::Properties;
 
-/// The properties that decide where to listen, as they were written; "" when they were not.
+/// The raw values of the listener properties. An unset property is an empty string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listeners {
     listeners: String,
@@ -25,43 +25,43 @@ pub struct Listeners {
     protocols: String,
 }
 
-/// A host and a port. An empty host stands for every address of the machine.
+/// A host and a port. An empty host means all interfaces.
 pub type HostPort = (String, u16);
 
-/// A listener that clients are served by.
+/// A listener for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Its name, in capitals.
+    /// The listener name in upper case.
     pub name: String,
-    /// What it speaks.
+    /// The security protocol.
     pub protocol: Protocol,
-    /// Where to listen.
+    /// The address to bind.
     pub listen: HostPort,
-    /// What its clients are told, when that is something else.
+    /// The advertised address, if one is configured.
     pub advertise: Option<HostPort>,
 }
 
-/// The listener to serve where only one can be.
+/// The listener that is selected when only one can be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chosen {
-    /// Where to listen.
+    /// The address to bind.
     pub listen: HostPort,
-    /// What clients are told, when that is something else.
+    /// The advertised address, if one is configured.
     pub advertise: Option<HostPort>,
-    /// Names of the listeners that are not served, the controller's apart.
+    /// The names of the listeners that are not served, excluding controller listeners.
     pub left_out: Vec<String>,
 }
 
 const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
-/// What Apache Kafka listens on when it is not said.
+/// Apache Kafka's default for `listeners`.
 const DEFAULT: &str = "PLAINTEXT://:9092";
 const PLAINTEXT: &str = "PLAINTEXT";
-/// What the names of one listener's own settings begin with.
+/// The prefix of listener-specific properties.
 pub const OF_ONE: &str = "listener.name.";
 
 impl Listeners {
-    /// Takes a property; whether it is one of these.
+    /// Sets a property. Returns false if it is not a listener property.
     pub fn set(&mut self, name: &str, value: &str) -> bool {
         let field = match name {
             LISTENERS => &mut self.listeners,
@@ -74,22 +74,22 @@ impl Listeners {
         true
     }
 
-    /// Whether a property is one of these.
+    /// Returns whether a name is one of the listener properties.
     #[must_use]
     pub fn is_one(name: &str) -> bool {
         Self::default().set(name, "")
     }
 
-    /// Whether any listener is set.
+    /// Returns whether `listeners` or `advertised.listeners` is set.
     #[must_use]
     pub fn are_set(&self) -> bool {
         !self.listeners.is_empty() || !self.advertised.is_empty()
     }
 
-    /// The listeners to serve; none when none are set.
+    /// Returns the listeners to serve. The list is empty if none are configured.
     ///
     /// # Errors
-    /// All that cannot be read or served.
+    /// One error for each invalid or unsupported value.
     pub fn all(&self) -> Result<Vec<Listener>, Vec<Refusal>> {
         if !self.are_set() {
             return Ok(Vec::new());
@@ -112,7 +112,11 @@ impl Listeners {
             })
             .collect();
         if of_clients.is_empty() && refused.is_empty() {
-            let reason = format!("{} has no listener for clients", self.written());
+            let reason = format!(
+                "{} contains no listener for clients; add one that is not in \
+                 controller.listener.names",
+                self.written()
+            );
             refused.push(Refusal::new(LISTENERS, reason));
         }
         if !refused.is_empty() {
@@ -126,10 +130,10 @@ impl Listeners {
         Ok(of_clients.into_iter().zip(spoken).map(listener).collect())
     }
 
-    /// The first listener that can be served; `None` when none are set.
+    /// Returns the first PLAINTEXT listener for clients, or `None` if no listeners are configured.
     ///
     /// # Errors
-    /// A value that cannot be read, or nothing that can be served.
+    /// Fails if a value cannot be parsed or there is no such listener.
     pub fn choose(&self) -> Result<Option<Chosen>, String> {
         if !self.are_set() {
             return Ok(None);
@@ -145,7 +149,7 @@ impl Listeners {
         let mut served = served.into_iter();
         let Some(first) = served.next() else {
             let set = self.written();
-            return Err(format!("listeners: {set} has no PLAINTEXT listener of a broker"));
+            return Err(format!("listeners: {set} contains no PLAINTEXT listener for clients"));
         };
         let advertise = advertised.into_iter().find(|listener| listener.name == first.name);
         Ok(Some(Chosen {
@@ -155,7 +159,8 @@ impl Listeners {
         }))
     }
 
-    /// Warns of settings for listeners that there are not: whoever wrote them believes that they hold.
+    /// Returns a warning for each listener-specific prefix that matches no listener, because the
+    /// operator may assume that those properties apply.
     pub fn misnamed(&self, properties: &Properties) -> Vec<String> {
         let (found, _) = read(LISTENERS, self.written());
         let is_there = |name: &str| found.iter().any(|found| found.name.to_lowercase() == name);
@@ -163,7 +168,12 @@ impl Listeners {
             properties.below(OF_ONE).filter_map(|own| Some(own.split_once('.')?.0)).collect();
         let misnamed = names.into_iter().filter(|name| !is_there(name));
         misnamed
-            .map(|name| format!("{OF_ONE}{name}: no listener has this name, in small letters"))
+            .map(|name| {
+                format!(
+                    "{OF_ONE}{name}: matches no listener and is ignored; the listener name must be \
+                 in lower case"
+                )
+            })
             .collect()
     }
 
@@ -175,47 +185,48 @@ impl Listeners {
         items(&self.controllers).any(|controller| controller.eq_ignore_ascii_case(name))
     }
 
-    /// A listener's security protocol, in capitals: by the map, or its own name.
+    /// Returns the upper-case name of a listener's security protocol, from
+    /// `listener.security.protocol.map` or else from the listener name.
     fn protocol(&self, name: &str) -> String {
         let mut pairs = items(&self.protocols).filter_map(|item| item.split_once(':'));
         let mapped = pairs.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
         mapped.map_or(name, |(_, protocol)| protocol.trim()).to_ascii_uppercase()
     }
 
-    /// What a listener speaks.
+    /// Returns the security protocol of a listener.
     fn spoken(&self, name: &str) -> Result<Protocol, Refusal> {
         let protocol = self.protocol(name);
         Protocol::read(&protocol).ok_or_else(|| {
             let reason = format!(
-                "{name} has no protocol: name it in controller.listener.names if it is the \
-                 controller's, or else add {name}:PLAINTEXT (or SSL, SASL_PLAINTEXT, SASL_SSL) to \
-                 listener.security.protocol.map"
+                "no security protocol is defined for listener {name}; add {name}:PLAINTEXT \
+                     (or SSL, SASL_PLAINTEXT, SASL_SSL) to listener.security.protocol.map, or \
+                     add it to controller.listener.names if it is a controller listener"
             );
             Refusal::new(LISTENERS, reason)
         })
     }
 }
 
-/// Where clients of one listener are sent, by a list like `advertised.listeners`.
+/// Returns the address of a listener from a list in the format of `advertised.listeners`.
 pub fn told(list: &str, name: &str) -> Option<HostPort> {
     let (found, _) = read(ADVERTISED, list);
     found.into_iter().find(|one| one.name.eq_ignore_ascii_case(name)).map(|one| one.address)
 }
 
-/// Reads `HOST:PORT`; an IPv6 address may stand in brackets.
+/// Parses `HOST:PORT`. An IPv6 address may be enclosed in brackets.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the port is missing or invalid.
 pub fn host_and_port(text: &str) -> Result<HostPort, String> {
     let (host, port) = text.rsplit_once(':').ok_or(format!("`{text}` is not HOST:PORT"))?;
-    let port = port.parse().map_err(|_| format!("`{port}` is not a port"))?;
+    let port = port.parse().map_err(|_| format!("`{port}` is not a valid port"))?;
     Ok((host.trim_start_matches('[').trim_end_matches(']').to_owned(), port))
 }
 
-/// Reads `HOST:PORT` that clients can be told.
+/// Parses a `HOST:PORT` that can be advertised to clients.
 ///
 /// # Errors
-/// What is wrong with it; 0.0.0.0 is nowhere to connect to.
+/// Fails if the address is invalid or the host is 0.0.0.0.
 pub fn reachable(text: &str) -> Result<HostPort, String> {
     let (host, port) = host_and_port(text)?;
     match parse::unroutable(&host) {
@@ -224,13 +235,13 @@ pub fn reachable(text: &str) -> Result<HostPort, String> {
     }
 }
 
-/// Writes an address to listen on: without a host it is every address of the machine, as in Apache Kafka
-/// of both kinds.
+/// Formats an address for binding. As in Apache Kafka, an empty host means all IPv4 and IPv6
+/// interfaces.
 pub fn to_listen((host, port): &HostPort) -> String {
     if host.is_empty() { format!(":{port}") } else { address(&(host.clone(), *port)) }
 }
 
-/// Writes an address as [`host_and_port`] reads it.
+/// Formats an address in the form that [`host_and_port`] parses.
 #[must_use]
 pub fn address((host, port): &HostPort) -> String {
     match host.as_str() {

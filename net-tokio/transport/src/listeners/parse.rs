@@ -1,13 +1,13 @@
-//! Reads lists of `NAME://HOST:PORT`, and says what in them cannot be.
+//! Parses and validates lists of `NAME://HOST:PORT`.
 
 use std::net::IpAddr;
 
 use super::{ADVERTISED, HostPort, LISTENERS, host_and_port};
 use crate::config_error::Refusal;
 
-/// One item of a list.
+/// One entry of a listener list.
 pub(super) struct Found {
-    /// In capitals.
+    /// The listener name in upper case.
     pub(super) name: String,
     pub(super) address: HostPort,
 }
@@ -16,7 +16,7 @@ pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// What a list has, and what in it cannot be read.
+/// Parses a list and returns its valid entries and an error for each invalid one.
 pub(super) fn read(key: &str, list: &str) -> (Vec<Found>, Vec<Refusal>) {
     let (mut found, mut refused) = (Vec::new(), Vec::new());
     for item in items(list) {
@@ -33,17 +33,18 @@ pub(super) fn read(key: &str, list: &str) -> (Vec<Found>, Vec<Refusal>) {
     (found, refused)
 }
 
-/// Listeners that cannot be beside each other: two of a name, or two of a port, of which one may
-/// have the machine's IPv4 and the other its IPv6 address.
+/// Returns errors for listeners that share a name or a port. One IPv4 and one IPv6 listener may
+/// share a port.
 pub(super) fn clashes(listeners: &[Found]) -> Vec<Refusal> {
     let mut refused = Vec::new();
     for (index, one) in listeners.iter().enumerate() {
         for other in listeners.iter().skip(index + 1) {
             let (name, port) = (&one.name, one.address.1);
             if other.name == *name {
-                refused.push(Refusal::new(LISTENERS, format!("two are called {name}")));
+                refused.push(Refusal::new(LISTENERS, format!("duplicate listener name {name}")));
             } else if port != 0 && port == other.address.1 && !are_of_both_kinds(one, other) {
-                let reason = format!("{name} and {} have the same port {port}", other.name);
+                let reason =
+                    format!("listeners {name} and {} use the same port {port}", other.name);
                 refused.push(Refusal::new(LISTENERS, reason));
             }
         }
@@ -56,12 +57,12 @@ fn are_of_both_kinds(one: &Found, other: &Found) -> bool {
     matches!((is_v4(one), is_v4(other)), (Ok(one), Ok(other)) if one != other)
 }
 
-/// Advertised addresses that no client can use, or of a listener that there is not.
+/// Returns errors for advertised addresses that are unroutable or belong to no listener.
 pub(super) fn misdirected(advertised: &[Found], listeners: &[Found]) -> Vec<Refusal> {
     let mut refused = Vec::new();
     for Found { name, address } in advertised {
         if !listeners.iter().any(|listener| listener.name == *name) {
-            let reason = format!("no listener is called {name}");
+            let reason = format!("listener {name} is not defined in listeners");
             refused.push(Refusal::new(ADVERTISED, reason));
         }
         refused.extend(unroutable(&address.0).map(|reason| Refusal::new(ADVERTISED, reason)));
@@ -69,8 +70,9 @@ pub(super) fn misdirected(advertised: &[Found], listeners: &[Found]) -> Vec<Refu
     refused
 }
 
-/// Why nobody can connect to a host.
+/// Returns an error message if clients cannot connect to the host.
 pub(super) fn unroutable(host: &str) -> Option<String> {
-    (host == "0.0.0.0")
-        .then(|| format!("{host} is no address to connect to: name the host as clients reach it"))
+    (host == "0.0.0.0").then(|| {
+        format!("{host} cannot be advertised; use a host name or address that clients can reach")
+    })
 }

@@ -1,30 +1,30 @@
-//! What a listener speaks.
+//! The security protocol of a listener.
 
 use std::fmt;
 
 /// Kafka's security protocols.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// Plain TCP, and no login.
+    /// No encryption and no authentication.
     #[default]
     Plaintext,
-    /// TLS, and a login by certificate if one is asked for.
+    /// TLS, with optional authentication by client certificate.
     Ssl,
-    /// Plain TCP, and a login.
+    /// SASL authentication without encryption.
     SaslPlaintext,
-    /// TLS, and a login.
+    /// SASL authentication over TLS.
     SaslSsl,
 }
 
 impl Protocol {
     const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
-    /// Reads its name in capitals.
+    /// Parses an upper-case protocol name.
     pub fn read(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name() == name)
     }
 
-    /// Its name, as Kafka's settings and requests have it.
+    /// Returns the name that Kafka uses in configuration and requests.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -35,13 +35,13 @@ impl Protocol {
         }
     }
 
-    /// Whether it is TLS.
+    /// Returns whether the protocol uses TLS.
     #[must_use]
     pub const fn is_encrypted(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients log in by SASL.
+    /// Returns whether the protocol uses SASL.
     #[must_use]
     pub const fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)

@@ -1,4 +1,4 @@
-//! Tests of what is listened on.
+//! Tests of the listener configuration.
 
 use super::*;
 
@@ -14,9 +14,10 @@ fn listeners(properties: Properties<'_>) -> Listeners {
 
 const CONTROLLER: (&str, &str) = ("controller.listener.names", "CONTROLLER");
 
-/// What is served, as `NAME listen advertise`, with the protocol behind the name if it is not PLAINTEXT.
+/// Formats each served listener as `NAME listen advertise`, with the protocol appended to the name
+/// unless it is PLAINTEXT.
 fn served(properties: Properties<'_>) -> Vec<String> {
-    let all = listeners(properties).all().expect("all can be served");
+    let all = listeners(properties).all().expect("valid listeners");
     let line = |listener: &Listener| {
         let told = listener.advertise.as_ref().map_or("-".to_owned(), address);
         let (name, protocol) = (&listener.name, listener.protocol);
@@ -27,7 +28,7 @@ fn served(properties: Properties<'_>) -> Vec<String> {
 }
 
 #[test]
-fn all_listeners_of_clients_are_served() {
+fn all_client_listeners_are_served() {
     let map = (
         "listener.security.protocol.map",
         "controller:plaintext, plaintext:PLAINTEXT,PLAINTEXT_HOST:plaintext,out:sasl_ssl",
@@ -67,7 +68,7 @@ fn all_listeners_of_clients_are_served() {
 }
 
 #[test]
-fn what_cannot_be_served_is_refused_all_at_once() {
+fn all_invalid_listeners_are_reported_together() {
     let table: [(Properties<'_>, &[&str]); 9] = [
         (
             &[("listeners", "SSL://h:1,PLAINTEXT://h:2,SASL_SSL://h:3,NEW://h:4")],
@@ -75,18 +76,21 @@ fn what_cannot_be_served_is_refused_all_at_once() {
         ),
         (
             &[("listeners", "h:9092,PLAINTEXT://h,P://h:x")],
-            &["not NAME://HOST:PORT", "not HOST:PORT", "not a port"],
+            &["not NAME://HOST:PORT", "not HOST:PORT", "not a valid port"],
         ),
-        (&[("listeners", "PLAINTEXT://h:1,plaintext://h:2")], &["two are called PLAINTEXT"]),
+        (
+            &[("listeners", "PLAINTEXT://h:1,plaintext://h:2")],
+            &["duplicate listener name PLAINTEXT"],
+        ),
         (&[("listeners", "PLAINTEXT://h:1,CONTROLLER://h:1"), CONTROLLER], &["the same port 1"]),
         (&[("listeners", "CONTROLLER://h:1"), CONTROLLER], &["no listener for clients"]),
         (
             &[("advertised.listeners", "PLAINTEXT://0.0.0.0:9092")],
-            &["advertised.listeners: 0.0.0.0 is no address"],
+            &["advertised.listeners: 0.0.0.0 cannot be advertised"],
         ),
         (
             &[("advertised.listeners", "OUTSIDE://kafka:9092")],
-            &["advertised.listeners: no listener is called OUTSIDE"],
+            &["advertised.listeners: listener OUTSIDE is not defined"],
         ),
         (&[("advertised.listeners", "kafka:9092")], &["not NAME://HOST:PORT"]),
         (
@@ -108,13 +112,13 @@ fn what_cannot_be_served_is_refused_all_at_once() {
 }
 
 #[test]
-fn an_ipv4_and_an_ipv6_listener_may_share_a_port() {
+fn ipv4_and_ipv6_listeners_may_share_a_port() {
     let map = ("listener.security.protocol.map", "A:PLAINTEXT,B:PLAINTEXT");
     assert_eq!(served(&[("listeners", "A://127.0.0.1:1,B://[::1]:1"), map]).len(), 2);
 }
 
 #[test]
-fn where_only_one_can_be_served_it_is_the_first_plaintext_one() {
+fn choose_selects_the_first_plaintext_listener() {
     let properties = [
         ("listeners", "S://h:1, IN://[::1]:2, PLAINTEXT://h:3"),
         ("advertised.listeners", "PLAINTEXT://x:3,IN://y:4"),

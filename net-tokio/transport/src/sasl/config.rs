@@ -1,4 +1,4 @@
-//! What a listener's `sasl.` properties say.
+//! The SASL configuration of a listener, read from the `sasl.` properties.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,26 +14,27 @@ use super::plain::Users;
 use crate::config_error::Refusal;
 use crate::properties::{Properties, Scope};
 
-/// Ways to log in to one listener.
+/// The SASL configuration of one listener.
 #[derive(Debug)]
 pub struct Sasl {
-    /// Sorted by name.
+    /// The enabled mechanisms, sorted by name.
     pub mechanisms: Vec<Mechanism>,
-    /// Largest frame before a login is complete.
+    /// The maximum frame size before authentication completes.
     pub receive_bytes_max: usize,
 }
 
-/// One of them.
+/// An enabled SASL mechanism.
 #[derive(Debug)]
 pub struct Mechanism {
     /// The mechanism's name in SaslHandshake.
     pub name: &'static str,
     pub(super) check: Check,
-    /// After how long clients must log in again; `None` for never.
+    /// The interval after which clients must re-authenticate (`connections.max.reauth.ms`). `None`
+    /// if they never have to.
     pub renewed_after: Option<Duration>,
 }
 
-/// What is checked.
+/// The way in which a mechanism verifies credentials.
 #[derive(Debug)]
 pub enum Check {
     /// PLAIN, with the configured users.
@@ -46,12 +47,12 @@ pub enum Check {
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const JAAS: &str = "sasl.jaas.config";
-/// The login module whose options are users.
+/// The login module whose options define the PLAIN users.
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const HANDLER: &str = "sasl.server.callback.handler.class";
 
 impl Sasl {
-    /// Reads them for a listener; what deserves a warning goes to `warnings`.
+    /// Reads the configuration of a listener and appends any warnings to `warnings`.
     pub fn read(
         listener: &str,
         scope: &Scope<'_>,
@@ -64,7 +65,8 @@ impl Sasl {
         for name in names {
             if name == "GSSAPI" {
                 warnings.push(format!(
-                    "{}: GSSAPI (Kerberos) is not served, so clients of {listener} cannot log in by it",
+                    "{}: GSSAPI (Kerberos) is not supported and is disabled on listener \
+                         {listener}",
                     scope.name_of(ENABLED)
                 ));
                 continue;
@@ -76,8 +78,8 @@ impl Sasl {
         }
         if mechanisms.is_empty() && refused.is_empty() {
             let reason = format!(
-                "gives clients of {listener} no way to log in that is served: name some of PLAIN, \
-                 SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER"
+                "enables no supported mechanism for listener {listener}; set it to one or \
+                     more of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER"
             );
             refused.push(scope.refuse(ENABLED, reason));
         }
@@ -93,12 +95,13 @@ impl Sasl {
         }
     }
 
-    /// A mechanism by its name, to the letter.
+    /// Returns the mechanism with exactly this name.
     pub fn mechanism(&self, name: &str) -> Option<&Mechanism> {
         self.mechanisms.iter().find(|mechanism| mechanism.name == name)
     }
 
-    /// Whether some mechanism takes what clients say of themselves.
+    /// Returns whether any mechanism accepts unsigned tokens, which let a client claim any
+    /// identity.
     pub fn believes_everybody(&self) -> bool {
         self.mechanisms.iter().any(|mechanism| match &mechanism.check {
             Check::Bearer(validator) => matches!(**validator, Validator::Unsigned(_)),
@@ -106,15 +109,15 @@ impl Sasl {
         })
     }
 
-    /// Takes over the keys that another one has fetched from the same address, or tokens would be refused
-    /// until it answers.
+    /// Reuses the JWKS keys that a previous configuration fetched from the same URL. Otherwise
+    /// tokens would be rejected until the endpoint responds.
     pub fn keep_keys(&self, before: &Self) {
         if let (Some(keys), Some(before)) = (self.remote_keys(), before.remote_keys()) {
             keys.keep(before);
         }
     }
 
-    /// Keys that have to be fetched while the broker runs, by any of its mechanisms.
+    /// Returns the JWKS source that must be refreshed in the background, if any mechanism has one.
     pub fn remote_keys(&self) -> Option<&Keys> {
         self.mechanisms.iter().find_map(|mechanism| match &mechanism.check {
             Check::Bearer(validator) => match &**validator {
@@ -140,17 +143,23 @@ impl Mechanism {
             "SCRAM-SHA-512" => ("SCRAM-SHA-512", "ScramServerCallbackHandler"),
             "OAUTHBEARER" => ("OAUTHBEARER", "OAuthBearerUnsecuredValidatorCallbackHandler"),
             _ => {
-                return Err(
-                    scope.refuse(ENABLED, format!("`{name}` is no mechanism that is served"))
-                );
+                return Err(scope.refuse(
+                    ENABLED,
+                    format!(
+                        "unsupported SASL mechanism `{name}`; use PLAIN, SCRAM-SHA-256, \
+                         SCRAM-SHA-512 or OAUTHBEARER"
+                    ),
+                ));
             }
         };
-        // As in Apache Kafka, a general line does not count: users of one listener and mechanism are
-        // not those of another.
+        // As in Apache Kafka, the unprefixed property is ignored, because each listener and
+        // mechanism has its own users.
         let module = match scope.own(JAAS) {
             Some(text) => jaas::read(text).map_err(|reason| scope.refuse_own(JAAS, reason))?,
             None => {
-                let reason = format!("is missing, and says who may log in to {listener} by {name}");
+                let reason = format!(
+                    "is not set, but is required because {name} is enabled on listener {listener}"
+                );
                 return Err(scope.refuse_own(JAAS, reason));
             }
         };
@@ -159,7 +168,10 @@ impl Mechanism {
                 let validator = "sasl.oauthbearer.jwt.validator.class";
                 let class = scope.get(validator).map_or("DefaultJwtValidator", of_kafka);
                 if !["BrokerJwtValidator", "DefaultJwtValidator"].contains(&class) {
-                    let reason = format!("`{class}` is not here to check tokens");
+                    let reason = format!(
+                        "custom JWT validator class `{class}` is not supported; remove the \
+                         property to use the built-in validator"
+                    );
                     return Err(scope.refuse(validator, reason));
                 }
                 let options = properties(&module);
@@ -167,14 +179,17 @@ impl Mechanism {
                 Check::Bearer(Arc::new(Validator::Signed(signed)))
             }
             other if other != own_handler => {
-                let reason = format!("`{other}` is not here to check who logs in");
+                let reason = format!(
+                    "callback handler class `{other}` is not supported for this mechanism; \
+                     remove the property to use the default handler"
+                );
                 return Err(scope.refuse_own(HANDLER, reason));
             }
             _ => match name {
                 "PLAIN" if module.class != PLAIN_MODULE => {
-                    // Apache Kafka would start, and let nobody in.
+                    // Apache Kafka would start and then reject every client.
                     let reason =
-                        format!("has no users, since it does not begin with {PLAIN_MODULE}");
+                        format!("must use the login module {PLAIN_MODULE} to define users");
                     return Err(scope.refuse_own(JAAS, reason));
                 }
                 "PLAIN" => Check::Plain(Users::of(&module)),
@@ -182,8 +197,9 @@ impl Mechanism {
                 "SCRAM-SHA-512" => Check::Scram(ScramMechanism::Sha512),
                 _ => {
                     warnings.push(format!(
-                        "{listener} takes tokens that nobody signed, so whoever makes one is who it \
-                         says: set {} to have them checked",
+                        "listener {listener} accepts unsigned OAUTHBEARER tokens, so any \
+                             client can claim any identity; set {} to Kafka's \
+                             OAuthBearerValidatorCallbackHandler to verify them",
                         scope.own_name(HANDLER)
                     ));
                     let unsigned = Unsigned::of(&module);
@@ -198,13 +214,13 @@ impl Mechanism {
     }
 }
 
-/// The bare name of a class of Apache Kafka's; others keep their whole name.
+/// Returns the simple name of an Apache Kafka class. Other class names are returned unchanged.
 fn of_kafka(class: &str) -> &str {
     let bare = class.strip_prefix("org.apache.kafka.").and_then(|rest| rest.rsplit('.').next());
     bare.unwrap_or(class)
 }
 
-/// The options of a login module as properties.
+/// Converts the options of a login module to properties.
 fn properties(module: &Module) -> Properties {
     let mut properties = Properties::default();
     module.options.iter().for_each(|(name, value)| properties.note(name, value));

@@ -1,5 +1,4 @@
-//! Bodies of fuzz targets: any bytes as what somebody who is not logged in can send, or as what stands
-//! in a settings file.
+//! Fuzz targets for input from unauthenticated clients and for security configuration.
 
 use super::oauthbearer::jwk;
 use super::oauthbearer::jwt::Token;
@@ -7,7 +6,7 @@ use super::scram::First;
 use super::{jaas, oauthbearer};
 use crate::{principal_mapper, tls};
 
-/// Any bytes as the value of `sasl.jaas.config`.
+/// Parses arbitrary bytes as the value of `sasl.jaas.config`.
 pub fn jaas(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     if let Ok(module) = jaas::read(&text) {
@@ -15,14 +14,14 @@ pub fn jaas(data: &[u8]) {
     }
 }
 
-/// Any bytes as a SCRAM client's first message.
+/// Parses arbitrary bytes as a SCRAM client-first message.
 pub fn scram(data: &[u8]) {
     if let Some(first) = First::read(data) {
         assert!(data.starts_with(b"n,") && !first.user.is_empty(), "{first:?}");
     }
 }
 
-/// Any bytes as an OAUTHBEARER client's message, as a token, and as an issuer's keys.
+/// Parses arbitrary bytes as an OAUTHBEARER client message, a JWT and a JWKS.
 pub fn token(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let shown = oauthbearer::read(data).map_or(&*text, |(_, token)| token);
@@ -33,12 +32,12 @@ pub fn token(data: &[u8]) {
     jwk::KeySet::read(&text).unwrap_or_default();
 }
 
-/// Any bytes as `ssl.principal.mapping.rules` and a certificate's subject.
+/// Parses arbitrary bytes as `ssl.principal.mapping.rules` and a certificate subject.
 pub fn rules(data: &[u8]) {
     principal_mapper::fuzz(data);
 }
 
-/// Any bytes as a file with keys or certificates: PKCS#12, JKS or PEM.
+/// Parses arbitrary bytes as a PKCS#12, JKS or PEM file.
 pub fn store(data: &[u8]) {
     tls::fuzz(data);
 }
@@ -51,7 +50,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_bodies_hold_for_whatever_comes(data: Vec<u8>, text in "[ -~\n]*") {
+        fn fuzz_targets_accept_arbitrary_input(data: Vec<u8>, text in "[ -~\n]*") {
             for body in [jaas, scram, token, rules, store] {
                 body(&data);
                 body(text.as_bytes());

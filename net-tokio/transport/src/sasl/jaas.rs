@@ -1,26 +1,27 @@
-//! Reads `sasl.jaas.config`: `MODULE required NAME=VALUE …;`.
+//! Parses `sasl.jaas.config`: `MODULE required NAME=VALUE …;`.
 //!
-//! What Apache Kafka takes means the same here, down to Java's comments and escapes. Beyond that a value
-//! without quotation marks may have signs and begin with a digit, which Apache Kafka refuses.
+//! Every value that Apache Kafka accepts has the same meaning here, including Java's comments and
+//! escapes. In addition, an unquoted value may contain punctuation or start with a digit, which
+//! Apache Kafka rejects.
 
 use std::collections::BTreeMap;
 
-/// One login module and its options.
+/// A JAAS login module and its options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Module {
-    /// Its class.
+    /// The class name of the module.
     pub(crate) class: String,
     /// The options of the JAAS module.
     pub options: BTreeMap<String, String>,
 }
 
-/// The one module of a text.
+/// Parses a JAAS configuration, which must contain exactly one login module.
 pub fn read(text: &str) -> Result<Module, String> {
     let mut modules = Modules { words: Words::new(text) };
-    let first = modules.next().ok_or("names no login module")??;
+    let first = modules.next().ok_or("does not specify a login module")??;
     match modules.next() {
         None => Ok(first),
-        Some(Ok(_)) => Err("has several login modules, and only one can hold".to_owned()),
+        Some(Ok(_)) => Err("contains several login modules, but only one is allowed".to_owned()),
         Some(Err(reason)) => Err(reason),
     }
 }
@@ -40,13 +41,17 @@ impl Iterator for Modules<'_> {
 
 impl Modules<'_> {
     fn module(&mut self, first: Word) -> Result<Module, String> {
-        let Word::Text(class) = first else { return Err("names no login module".to_owned()) };
+        let Word::Text(class) = first else {
+            return Err("does not specify a login module".to_owned());
+        };
         let flag = match self.words.next() {
             Some(Word::Text(flag)) => flag.to_uppercase(),
-            _ => return Err(format!("must have `required` behind {class}")),
+            _ => return Err(format!("expected a control flag such as `required` after {class}")),
         };
         if !["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"].contains(&&*flag) {
-            return Err(format!("must have `required` behind {class}, not `{flag}`"));
+            return Err(format!(
+                "expected a control flag such as `required` after {class}, found `{flag}`"
+            ));
         }
         let mut options = BTreeMap::new();
         loop {
@@ -54,12 +59,12 @@ impl Modules<'_> {
                 None => return Err("must end with a semicolon".to_owned()),
                 Some(Word::Sign(';')) => return Ok(Module { class, options }),
                 Some(Word::Text(name)) => name,
-                Some(Word::Sign(sign)) => return Err(format!("has a `{sign}` out of place")),
+                Some(Word::Sign(sign)) => return Err(format!("unexpected character `{sign}`")),
             };
             let (Some(Word::Sign('=')), Some(Word::Text(value))) =
                 (self.words.next(), self.words.next())
             else {
-                return Err(format!("has no value for `{name}`"));
+                return Err(format!("missing value for option `{name}`"));
             };
             options.insert(name, value);
         }
@@ -68,7 +73,7 @@ impl Modules<'_> {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Word {
-    /// A word, in quotes or not.
+    /// A quoted or unquoted word.
     Text(String),
     Sign(char),
 }
@@ -86,7 +91,7 @@ impl<'a> Words<'a> {
         while self.left.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {}
     }
 
-    /// Skips what a slash begins. One alone also makes the rest of its line a comment.
+    /// Skips a comment. As in Java's tokenizer, a single slash also starts a line comment.
     fn skip_comment(&mut self) {
         if self.left.next_if_eq(&'*').is_none() {
             return self.skip_line();
@@ -100,7 +105,7 @@ impl<'a> Words<'a> {
         }
     }
 
-    /// The rest of what a quotation mark began. It ends with the line at the latest.
+    /// Reads the rest of a quoted string, which ends at the closing quote or the end of the line.
     fn quoted(&mut self, mark: char) -> String {
         let mut text = String::new();
         while let Some(c) = self.left.next_if(|c| !matches!(c, '\n' | '\r')) {
@@ -127,7 +132,7 @@ impl<'a> Words<'a> {
                 other => other,
             });
         };
-        // Up to three octal digits, the first of three no greater than 3.
+        // Up to three octal digits. With three digits, the first must be at most 3.
         for _ in 0..if first <= '3' { 2 } else { 1 } {
             let Some(digit) = self.left.next_if(|c| c.is_digit(8)) else { break };
             code = code * 8 + digit.to_digit(8).unwrap_or(0);
@@ -136,7 +141,7 @@ impl<'a> Words<'a> {
     }
 }
 
-/// Whether a character is part of a word.
+/// Returns whether a character can be part of an unquoted word.
 fn is_of_a_word(c: char) -> bool {
     c > ' ' && !matches!(c, ';' | '=' | '/' | '"' | '\'' | '\u{81}'..='\u{9f}')
 }
@@ -175,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_read_as_people_write_them() {
+    fn options_support_quotes_escapes_and_comments() {
         for (text, expected) in [
             ("a.B required;", &[][..]),
             ("a.B  REQUIRED\tx=1 y = '2'\n;", &[("x", "1"), ("y", "2")]),
@@ -200,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_java_refuses_is_refused() {
+    fn syntax_that_java_rejects_is_rejected() {
         for text in [
             "",
             "a.B",
@@ -218,14 +223,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_quoted_value_comes_out_as_it_was(value in "[^\r\n]*") {
+        fn quoted_value_round_trips(value in "[^\r\n]*") {
             let quoted = value.replace('\\', "\\\\").replace('"', "\\\"");
             let found = options(&format!("a.B required x=\"{quoted}\";"));
             prop_assert_eq!(&found[0].1, &value);
         }
 
         #[test]
-        fn any_text_is_read_or_refused(text: String, end in "[ =;\"'/a]*") {
+        fn arbitrary_text_does_not_panic(text: String, end in "[ =;\"'/a]*") {
             drop(read(&format!("a required {text}{end}")));
         }
     }

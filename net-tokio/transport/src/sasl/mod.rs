@@ -1,7 +1,7 @@
-//! How clients log in by SASL: mechanisms and what they check, without a connection.
+//! The server side of the SASL mechanisms, without I/O.
 //!
-//! The order of requests is [`verdict_server::network::connection`]'s. Texts of refusals are Apache Kafka's, since clients
-//! show them.
+//! The server crate's connection module implements the request sequence. The error messages that
+//! are sent to clients match Apache Kafka's, because clients display them.
 
 mod config;
 pub mod jaas;
@@ -19,38 +19,39 @@ pub(crate) use self::oauthbearer::jwks_source::Keys;
 use self::scram::{Challenged, First};
 use crate::clock::wall_ms;
 
-/// Why a client is refused.
+/// An authentication failure, classified by what the client is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// It learns why.
+    /// The client receives this error message.
     Told(String),
-    /// It learns nothing of the reason.
+    /// The client receives a generic message that does not reveal the cause.
     Hidden,
-    /// Its connection is closed without an answer.
+    /// The connection is closed without a response.
     Unanswered,
 }
 
-/// A client that has shown who it is.
+/// The result of a successful authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passed {
-    /// The last token for it.
+    /// The final token for the client.
     pub answer: Vec<u8>,
     /// The authenticated user name.
     pub user: String,
-    /// When what it showed ends, in ms since 1970, if it ever does.
+    /// The time at which the credential expires, in milliseconds since the Unix epoch. `None` if it
+    /// does not expire.
     pub ends_at_ms: Option<i64>,
 }
 
-/// What a client's token leads to.
+/// The result of processing a client's token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It has to answer this.
+    /// The client must respond to this challenge.
     Challenge(Vec<u8>),
     /// Authentication succeeded.
     Passed(Passed),
 }
 
-/// One login by one mechanism.
+/// The server side of one SASL exchange.
 #[derive(Debug)]
 pub struct Exchange<'a> {
     check: &'a Check,
@@ -64,7 +65,7 @@ impl<'a> Exchange<'a> {
         Self { check: &mechanism.check, bearer: Bearer::default(), challenged: None }
     }
 
-    /// Takes a token of the client's. `credential` looks up what is known of a user's password.
+    /// Processes a token from the client. `credential` looks up a user's SCRAM credential.
     pub async fn respond(
         &mut self,
         token: &[u8],

@@ -1,4 +1,4 @@
-//! PLAIN: a name and a password, compared with those of the listener's JAAS line.
+//! SASL/PLAIN: compares a user name and password with those in the listener's JAAS configuration.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,14 +8,14 @@ use subtle::ConstantTimeEq;
 use super::jaas::Module;
 use super::{Passed, Refused};
 
-/// What an option's name begins with that has a user's password.
+/// The prefix of a JAAS option that defines a user's password.
 const USER: &str = "user_";
 
 /// Users and their passwords.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Users(BTreeMap<String, String>);
 
-/// Tells no secrets.
+/// Omits the passwords.
 impl fmt::Debug for Users {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
@@ -30,10 +30,10 @@ impl Users {
         Self(module.options.iter().filter_map(user).collect())
     }
 
-    /// Checks `[AS] NUL USER NUL PASSWORD`.
+    /// Verifies a message of the form `[AUTHZID] NUL USER NUL PASSWORD`.
     pub(super) fn check(&self, token: &[u8]) -> Result<Passed, Refused> {
         let text = String::from_utf8_lossy(token);
-        // What is behind a fourth counts for nothing.
+        // Fields after the fourth are not counted.
         let fields: Vec<&str> = text.split('\0').take(4).collect();
         let [acts_as, user, password] = fields[..] else {
             let count = fields.len();
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_user_with_the_right_password_passes() {
+    fn only_known_user_with_correct_password_is_authenticated() {
         let module =
             super::super::jaas::read("a required user_a=x username=b password=y user_c='';");
         let users = Users::of(&module.expect("readable"));

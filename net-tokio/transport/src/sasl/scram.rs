@@ -1,7 +1,8 @@
-//! SCRAM (RFC 5802), the broker's side: the client proves that it knows a password, of which the
-//! broker knows only what the proof is checked with.
+//! The server side of SCRAM (RFC 5802). The client proves that it knows the password, and the
+//! broker stores only the keys needed to verify the proof.
 //!
-//! Messages have the form that Apache Kafka takes (`ScramMessages`): no channel binding, ASCII alone.
+//! The message syntax is the one that Apache Kafka accepts (`ScramMessages`): ASCII only, without
+//! channel binding.
 
 use std::sync::LazyLock;
 
@@ -14,16 +15,16 @@ use super::{Passed, Refused, Step};
 use crate::base64_engines::LENIENT;
 use crate::entropy::entropy;
 
-/// A client's first message.
+/// The client-first message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct First {
     pub(crate) user: String,
     acts_as: String,
     /// The client's nonce.
     nonce: String,
-    /// What the proof covers of it.
+    /// The client-first-message-bare, which is the part that the proof covers.
     bare: String,
-    /// Whether the name is a delegation token's.
+    /// Whether the user name is the id of a delegation token.
     is_token: bool,
 }
 
@@ -41,7 +42,7 @@ static LAST: LazyLock<Regex> =
     LazyLock::new(|| pattern(&format!("c=({BASE64}),r=({NONCE})(?:,{EXTENSION})*,p=({BASE64})")));
 
 fn pattern(whole: &str) -> Regex {
-    Regex::new(&format!(r"\A(?:{whole})\z")).expect("the pattern is a constant")
+    Regex::new(&format!(r"\A(?:{whole})\z")).expect("the pattern is valid")
 }
 
 impl First {
@@ -59,7 +60,7 @@ impl First {
         })
     }
 
-    /// The challenge for a user of whom this is known.
+    /// Creates the challenge (the server-first message) from the user's stored credential.
     pub(super) fn challenge(
         self,
         mechanism: ScramMechanism,
@@ -86,30 +87,31 @@ impl First {
     }
 }
 
-/// A client that is to prove that it knows its password.
+/// The state of an exchange that is waiting for the client's proof.
 #[derive(Debug)]
 pub(crate) struct Challenged {
     mechanism: ScramMechanism,
     user: String,
     nonce: String,
-    /// The messages so far that the proof covers.
+    /// The part of the auth message that has been exchanged so far.
     signed: String,
     credential: ScramCredential,
 }
 
 impl Challenged {
-    /// Checks the proof.
+    /// Verifies the client-final message.
     pub(super) fn check(self, token: &[u8]) -> Result<Passed, Refused> {
         let text = std::str::from_utf8(token).map_err(|_| Refused::Hidden)?;
         let found = LAST.captures(text).ok_or(Refused::Hidden)?;
         let (_, [binding, nonce, proof]) = found.extract();
         let proof = LENIENT.decode(proof).map_err(|_| Refused::Hidden)?;
         if nonce != self.nonce {
-            // The client is told of a wrong password, which leads nowhere.
+            // The client only sees an invalid credentials error, which is misleading, so log the
+            // cause.
             if nonce.ends_with(&self.nonce) {
                 tracing::warn!(
-                    "a client repeats its nonce, as librdkafka before 2.6.1 does, and cannot log \
-                     in by SCRAM, whatever its password"
+                    "SCRAM authentication failed because the client repeated its nonce, as \
+                         librdkafka before 2.6.1 does; upgrade the client"
                 );
             }
             return Err(Refused::Hidden);
@@ -137,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_messages_are_taken_as_apache_kafka_takes_them() {
+    fn client_first_message_syntax_matches_apache_kafka() {
         for (text, expected) in [
             ("n,,n=sam,r=abc", Some(("sam", "", "n=sam,r=abc"))),
             ("n,a=sam,n=sam,r=abc", Some(("sam", "sam", "n=sam,r=abc"))),
@@ -163,18 +165,18 @@ mod tests {
 
     use ScramMechanism::{Sha256, Sha512};
 
-    /// What is known of a user.
+    /// Returns a stored credential.
     fn known(mechanism: ScramMechanism) -> ScramCredential {
         ScramCredential::of_salted(mechanism, b"salt", b"salted", 4096)
     }
 
-    /// What becomes of a client with a salted password, who may change its last message.
+    /// Authenticates with a salted password, applying `change` to the client-final message.
     fn tried(salted: &[u8], change: impl Fn(String) -> String) -> Result<Passed, Refused> {
         let first = First::read(b"n,,n=sam,r=abc").expect("well formed");
         let (step, challenged) = first.challenge(Sha256, Some(known(Sha256)))?;
         let Step::Challenge(challenge) = step else { panic!("{step:?}") };
         let challenge = String::from_utf8(challenge).expect("ASCII");
-        let nonce = challenge[2..].split(',').next().expect("a nonce");
+        let nonce = challenge[2..].split(',').next().expect("the challenge has a nonce");
         let last = format!("c=biws,r={nonce}");
         let signed = format!("n=sam,r=abc,{challenge},{last}");
         let key = Sha256.hmac(salted, b"Client Key");
@@ -185,9 +187,9 @@ mod tests {
     }
 
     #[test]
-    fn only_who_knows_the_password_passes() {
+    fn only_a_valid_proof_is_authenticated() {
         let same = |text: String| text;
-        let passed = tried(b"salted", same).expect("the right password");
+        let passed = tried(b"salted", same).expect("the password is correct");
         assert_eq!(passed.user, "sam");
         assert!(passed.answer.starts_with(b"v="));
         assert_eq!(tried(b"other", same), Err(Refused::Hidden));
@@ -195,13 +197,15 @@ mod tests {
         assert_eq!(tried(b"salted", other_nonce), Err(Refused::Hidden));
         let repeated_nonce = |text: String| text.replace("r=abc", "r=abcabc");
         assert_eq!(tried(b"salted", repeated_nonce), Err(Refused::Hidden));
-        let short = |text: String| format!("{}p=AAAA", text.split_once("p=").expect("a proof").0);
+        let short = |text: String| {
+            format!("{}p=AAAA", text.split_once("p=").expect("the message has a proof").0)
+        };
         assert_eq!(tried(b"salted", short), Err(Refused::Unanswered));
         assert_eq!(tried(b"salted", |_| "hello".to_owned()), Err(Refused::Hidden));
     }
 
     #[test]
-    fn who_is_unknown_or_weakly_hashed_learns_nothing() {
+    fn unknown_user_and_weak_credential_get_a_generic_error() {
         let first = || First::read(b"n,,n=sam,r=abc").expect("well formed");
         let weak = ScramCredential { iterations: 4095, ..known(Sha512) };
         for credential in [None, Some(weak)] {
@@ -212,7 +216,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_message_is_read_or_refused(text: String, begin in "(n,,(n=[a-z=,]*)?)?") {
+        fn arbitrary_message_does_not_panic(text: String, begin in "(n,,(n=[a-z=,]*)?)?") {
             First::read(format!("{begin}{text}").as_bytes());
             LAST.captures(&text);
         }

@@ -1,8 +1,8 @@
-//! Whose certificates are taken: those that somebody trusted has signed, and those that are trusted
-//! themselves.
+//! Verifies client certificates. A certificate is accepted if a trusted CA signed it or if it is in
+//! the trust store itself.
 //!
-//! The second is what Java adds to the rules of TLS: a client's self-signed certificate is trusted
-//! when it is in the truststore, though it may call itself an authority.
+//! The second case follows Java: a self-signed client certificate in the trust store is accepted
+//! even if it is marked as a CA.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
-/// Checks clients' certificates.
+/// The verifier for client certificates.
 #[derive(Debug)]
 pub(super) struct Clients {
     trusted: Vec<CertificateDer<'static>>,
@@ -21,7 +21,8 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// Takes what these vouch for. Where it `is_required` there is no way without a certificate.
+    /// Creates a verifier that trusts these certificates. If `is_required`, clients without a
+    /// certificate are rejected.
     pub(super) fn new(
         trusted: Vec<CertificateDer<'static>>,
         is_required: bool,
@@ -29,15 +30,16 @@ impl Clients {
     ) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         for certificate in &trusted {
-            roots
-                .add(certificate.clone())
-                .map_err(|error| format!("a certificate in it cannot be read: {error}"))?;
+            roots.add(certificate.clone()).map_err(|error| {
+                format!("cannot parse a certificate in the trust store: {error}")
+            })?;
         }
         let builder =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
         let builder = if is_required { builder } else { builder.allow_unauthenticated() };
         let signed = builder.build().map_err(|_| {
-            "it has no certificate that is marked as trusted, as `keytool -importcert` marks them"
+            "the trust store contains no trusted certificate; add one with `keytool \
+                 -importcert`"
         })?;
         Ok(Self { trusted, signed })
     }

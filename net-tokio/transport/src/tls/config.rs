@@ -1,4 +1,4 @@
-//! What a listener's `ssl.` properties say.
+//! Reads and validates the `ssl.` properties of a listener.
 
 use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 use rustls::version::{TLS12, TLS13};
@@ -10,7 +10,7 @@ use crate::config_error::Refusal;
 use crate::listeners::Protocol;
 use crate::properties::Scope;
 
-/// Whether clients show a certificate.
+/// The value of `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClientAuth {
     None,
@@ -18,12 +18,12 @@ pub(super) enum ClientAuth {
     Required,
 }
 
-/// Everything that a TLS listener is told.
+/// The TLS properties of a listener.
 #[derive(Debug)]
 pub(super) struct Wanted {
-    /// The broker's key and certificates.
+    /// The key store with the broker's private key and certificates.
     pub(super) identity: Source,
-    /// Who vouches for clients; `None` for whom the system trusts.
+    /// The trust store for client certificates. `None` selects the system's trust store.
     pub(super) trusted: Option<Source>,
     pub(super) client_auth: ClientAuth,
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,
@@ -33,7 +33,7 @@ pub(super) struct Wanted {
 const ENGINE: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
 
 impl Wanted {
-    /// Reads them; what deserves a warning goes to `warnings`.
+    /// Reads the properties and appends any warnings to `warnings`.
     pub(super) fn read(
         listener: &str,
         scope: &Scope<'_>,
@@ -41,8 +41,8 @@ impl Wanted {
         warnings: &mut Vec<String>,
     ) -> Result<Self, Refusal> {
         if scope.get("ssl.engine.factory.class").is_some_and(|class| class != ENGINE) {
-            let reason =
-                "this class is not here: take the line out to have TLS as Apache Kafka has it";
+            let reason = "custom SSL engine factories are not supported; remove the property to use \
+                     the default";
             return Err(scope.refuse("ssl.engine.factory.class", reason));
         }
         Ok(Self {
@@ -59,7 +59,8 @@ fn is_pem(scope: &Scope<'_>, property: &str) -> Result<bool, Refusal> {
     match scope.get(property).unwrap_or("JKS").to_uppercase().as_str() {
         "PEM" => Ok(true),
         "JKS" | "PKCS12" => Ok(false),
-        other => Err(scope.refuse(property, format!("`{other}` is none of PEM, PKCS12 and JKS"))),
+        other => Err(scope
+            .refuse(property, format!("unsupported store type `{other}`; use PEM, PKCS12 or JKS"))),
     }
 }
 
@@ -71,19 +72,20 @@ pub(super) fn identity(listener: &str, scope: &Scope<'_>) -> Result<Source, Refu
     let passwords = Passwords { store: owned(password), key: owned("ssl.key.password") };
     match (scope.get(location), scope.get(key), scope.get(chain)) {
         (None, None, None) => {
-            let reason = format!("is not set, and {listener} needs a key and a certificate");
+            let reason =
+                format!("is not set, but {listener} needs a private key and a certificate for TLS");
             Err(scope.refuse(location, reason))
         }
-        (Some(_), Some(_), _) => {
-            Err(scope.refuse(key, format!("is set beside {location}: only one of them can hold")))
-        }
-        (_, Some(_), None) => Err(scope.refuse(chain, format!("is missing beside {key}"))),
-        (_, None, Some(_)) => Err(scope.refuse(key, format!("is missing beside {chain}"))),
+        (Some(_), Some(_), _) => Err(scope
+            .refuse(key, format!("cannot be set together with {location}; remove one of them"))),
+        (_, Some(_), None) => Err(scope.refuse(chain, format!("is required when {key} is set"))),
+        (_, None, Some(_)) => Err(scope.refuse(key, format!("is required when {chain} is set"))),
         (_, Some(_), Some(_)) if !is_pem => {
-            Err(scope.refuse("ssl.keystore.type", format!("must be PEM where {key} is set")))
+            Err(scope.refuse("ssl.keystore.type", format!("must be PEM when {key} is set")))
         }
         _ if is_pem && passwords.store.is_some() => {
-            let reason = "belongs to no PEM text: the password of its key is ssl.key.password";
+            let reason = "cannot be used with a PEM key store; set ssl.key.password if the key is \
+                 encrypted";
             Err(scope.refuse(password, reason))
         }
         (None, Some(key_text), Some(chain)) => {
@@ -93,7 +95,7 @@ pub(super) fn identity(listener: &str, scope: &Scope<'_>) -> Result<Source, Refu
         (Some(path), ..) if is_pem || passwords.store.is_some() => {
             Ok(Source::file(scope.name_of(location), path, is_pem, passwords))
         }
-        _ => Err(scope.refuse(password, format!("is missing beside {location}"))),
+        _ => Err(scope.refuse(password, format!("is required when {location} is set"))),
     }
 }
 
@@ -104,18 +106,19 @@ pub(super) fn trusted(scope: &Scope<'_>) -> Result<Option<Source>, Refusal> {
     let passwords = Passwords { store: scope.get(password).map(str::to_owned), key: None };
     match (scope.get(location), scope.get(certificates)) {
         (Some(_), Some(_)) => {
-            let reason = format!("is set beside {location}: only one of them can hold");
+            let reason = format!("cannot be set together with {location}; remove one of them");
             Err(scope.refuse(certificates, reason))
         }
         (None, Some(_)) if !is_pem => {
-            let reason = format!("must be PEM where {certificates} is set");
+            let reason = format!("must be PEM when {certificates} is set");
             Err(scope.refuse("ssl.truststore.type", reason))
         }
         _ if is_pem && passwords.store.is_some() => {
-            Err(scope.refuse(password, "belongs to no PEM text, which has none"))
+            Err(scope
+                .refuse(password, "cannot be used with a PEM trust store, which has no password"))
         }
         (None, None) if passwords.store.is_some() => {
-            Err(scope.refuse(password, format!("is set without {location}")))
+            Err(scope.refuse(password, format!("is set, but {location} is not")))
         }
         (None, None) => Ok(None),
         (None, Some(text)) => {
@@ -127,14 +130,15 @@ pub(super) fn trusted(scope: &Scope<'_>) -> Result<Option<Source>, Refusal> {
     }
 }
 
-/// Where clients log in by SASL, only the listener's own setting counts.
+/// Reads `ssl.client.auth`. On a SASL_SSL listener, only the listener-prefixed property applies.
 fn client_auth(scope: &Scope<'_>, protocol: Protocol, warnings: &mut Vec<String>) -> ClientAuth {
     let name = "ssl.client.auth";
     let set = scope.get(name);
     if protocol == Protocol::SaslSsl && scope.own(name).is_none() {
         if set.is_some_and(|set| !set.eq_ignore_ascii_case("none")) {
             warnings.push(format!(
-                "{name}: holds for SSL listeners only; {} would for this SASL_SSL one",
+                "{name}: applies only to SSL listeners; set {} to enable it on this \
+                     SASL_SSL listener",
                 scope.own_name(name)
             ));
         }
@@ -146,7 +150,10 @@ fn client_auth(scope: &Scope<'_>, protocol: Protocol, warnings: &mut Vec<String>
         "none" => ClientAuth::None,
         other => {
             let name = scope.name_of(name);
-            warnings.push(format!("{name}: `{other}` is unknown, so no certificate is asked for"));
+            warnings.push(format!(
+                "{name}: unknown value `{other}`, so client certificates are not requested; use \
+                 required, requested or none"
+            ));
             ClientAuth::None
         }
     }
@@ -166,14 +173,16 @@ pub(super) fn versions(
             "TLSv1.2" => versions.push(&TLS12),
             "TLSv1.3" => versions.push(&TLS13),
             "TLSv1" | "TLSv1.1" | "SSLv3" | "SSLv2Hello" => {
-                warnings
-                    .push(format!("{}: {word} is not safe, and not served", scope.name_of(name)));
+                warnings.push(format!(
+                    "{}: {word} is insecure and is not enabled",
+                    scope.name_of(name)
+                ));
             }
-            _ => return Err(scope.refuse(name, format!("`{word}` is no version of TLS"))),
+            _ => return Err(scope.refuse(name, format!("unknown TLS version `{word}`"))),
         }
     }
     if versions.is_empty() {
-        return Err(scope.refuse(name, "has neither TLSv1.2 nor TLSv1.3"));
+        return Err(scope.refuse(name, "must include TLSv1.2 or TLSv1.3"));
     }
     Ok(versions)
 }
@@ -195,17 +204,21 @@ fn suites(
     }
     if suites.is_empty() {
         let served: Vec<String> = ALL_CIPHER_SUITES.iter().copied().map(in_java).collect();
-        let reason = format!("has none that is served: {}", served.join(", "));
+        let reason = format!(
+            "contains no supported cipher suite; the supported suites are: {}",
+            served.join(", ")
+        );
         return Err(scope.refuse(name, reason));
     }
     if !unserved.is_empty() {
         let name = scope.name_of(name);
-        warnings.push(format!("{name}: not served: {}", unserved.join(", ")));
+        warnings
+            .push(format!("{name}: ignoring unsupported cipher suites: {}", unserved.join(", ")));
     }
     Ok(suites)
 }
 
-/// A cipher suite's name in Java.
+/// Returns the Java name of a cipher suite.
 fn in_java(suite: SupportedCipherSuite) -> String {
     let name = suite.suite().as_str().unwrap_or_default();
     name.replacen("TLS13_", "TLS_", 1)

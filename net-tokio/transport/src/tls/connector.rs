@@ -1,4 +1,4 @@
-//! TLS as a client of other brokers speaks it, by the `ssl.` properties of Apache Kafka's clients.
+//! TLS for outgoing connections, configured by the `ssl.` properties of Apache Kafka's clients.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::properties::Scope;
 const TRUSTSTORE: &str = "ssl.truststore.location";
 const CHECK_OF_NAMES: &str = "ssl.endpoint.identification.algorithm";
 
-/// What a client's properties say.
+/// Builds the TLS configuration from a client's properties.
 pub fn client(scope: &Scope<'_>) -> Result<Arc<ClientConfig>, Refusal> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let trusted = match config::trusted(scope)? {
@@ -44,7 +44,7 @@ pub fn client(scope: &Scope<'_>) -> Result<Arc<ClientConfig>, Refusal> {
     let config = if shows_one {
         let source = config::identity("this client", scope)?;
         let one = source.identities()?.into_iter().next();
-        let one = one.ok_or_else(|| source.refuse("it has no private key"))?;
+        let one = one.ok_or_else(|| source.refuse("the key store contains no private key"))?;
         builder
             .with_client_auth_cert(one.chain, one.key)
             .map_err(|error| source.refuse(error.to_string()))?
@@ -54,7 +54,8 @@ pub fn client(scope: &Scope<'_>) -> Result<Arc<ClientConfig>, Refusal> {
     Ok(Arc::new(config))
 }
 
-/// Checks servers' certificates. As in Java one that is in the truststore itself is trusted.
+/// The verifier for server certificates. As in Java, a certificate that is in the trust store
+/// itself is accepted.
 #[derive(Debug)]
 struct Servers {
     trusted: Vec<CertificateDer<'static>>,
@@ -79,7 +80,7 @@ impl ServerCertVerifier for Servers {
             self.signed.verify_server_cert(end_entity, intermediates, name, ocsp, now)
         };
         match checked {
-            // Names are looked at when all else is right.
+            // The host name is verified last, so this error means that all other checks passed.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.checks_names => Ok(ServerCertVerified::assertion()),

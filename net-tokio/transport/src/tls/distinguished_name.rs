@@ -1,11 +1,11 @@
-//! The subject of a certificate as Java writes it (`X500Principal.getName`), which is what rules and
-//! ACLs of Apache Kafka are written for: RFC 2253, the narrowest part first.
+//! Formats a certificate's subject like Java's `X500Principal.getName` (RFC 2253, most specific
+//! part first). Apache Kafka's principal mapping rules and ACLs are written for this format.
 
 use std::fmt::Write;
 
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 
-/// Types of attributes that have a name; others are told by their numbers.
+/// The attribute types that have a keyword. Others are written as dotted OIDs.
 const NAMES: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
     ("0.9.2342.19200300.100.1.25", "DC"),
@@ -19,10 +19,10 @@ const NAMES: [(&str, &str); 9] = [
 ];
 
 const UTF8: u32 = 12;
-/// Tags of the other kinds of text: Printable, T61, IA5, General, Universal and BMP strings.
+/// The tags of the other string types: Printable, T61, IA5, General, Universal and BMP.
 const TEXTS: [u32; 6] = [19, 20, 22, 27, 28, 30];
 
-/// The name of who has a certificate; `None` when it is none.
+/// Returns the subject of a certificate, or `None` if the certificate cannot be parsed.
 pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let mut name = String::new();
@@ -57,7 +57,7 @@ fn append(name: &mut String, attribute: &AttributeTypeAndValue<'_>) {
     }
 }
 
-/// A value with its tag and length, in DER.
+/// Encodes a value in DER with its tag and length.
 fn encoded(tag: u32, data: &[u8]) -> Vec<u8> {
     let length = data.len().to_be_bytes();
     let length: Vec<u8> = length.into_iter().skip_while(|byte| *byte == 0).collect();
@@ -66,7 +66,7 @@ fn encoded(tag: u32, data: &[u8]) -> Vec<u8> {
         [] => der.push(0),
         [short] if short < 0x80 => der.push(short),
         _ => {
-            der.push(0x80 | u8::try_from(length.len()).expect("eight bytes at most"));
+            der.push(0x80 | u8::try_from(length.len()).expect("a length has at most eight bytes"));
             der.extend(length);
         }
     }

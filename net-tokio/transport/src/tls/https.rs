@@ -1,4 +1,4 @@
-//! Fetches what is at an HTTPS address, as keys for tokens are. Blocks its thread.
+//! A blocking HTTP(S) client for fetching JWKS documents.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,23 +12,24 @@ use super::config;
 use crate::config_error::Refusal;
 use crate::properties::Scope;
 
-/// All that one answer may take.
+/// The timeout for a whole request.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Keys are small; whoever sends more sends something else.
+/// The maximum size of a response. A real JWKS document is much smaller.
 const BYTES_MAX: u64 = 1024 * 1024;
 
-/// Whose servers are trusted.
+/// The root certificates for verifying the server.
 #[derive(Clone)]
 pub(crate) struct Roots(RootCerts);
 
 impl std::fmt::Debug for Roots {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Roots")
+        f.write_str("TrustRoots")
     }
 }
 
 impl Roots {
-    /// Those of `ssl.truststore.` if it is set, or else the system's.
+    /// Loads the trust store from the `ssl.truststore.` properties, or the system's trust store if
+    /// they are not set.
     pub(crate) fn read(scope: &Scope<'_>) -> Result<Self, Refusal> {
         let trusted = match config::trusted(scope)? {
             Some(source) => source.trusted()?,
@@ -39,12 +40,12 @@ impl Roots {
     }
 }
 
-/// Authorities that the system trusts; none where it has no list of them.
+/// Returns the system's trusted CA certificates, which may be none.
 pub(super) fn trusted_by_the_system() -> Vec<CertificateDer<'static>> {
     rustls_native_certs::load_native_certs().certs
 }
 
-/// What is at an address.
+/// Sends a GET request and returns the response body.
 pub(crate) fn get(url: &str, roots: &Roots) -> Result<String, String> {
     let tls = TlsConfig::builder()
         .root_certs(roots.0.clone())

@@ -1,4 +1,4 @@
-//! What a listener shows to its clients: a certificate for each kind of key that it has.
+//! Selects the certificate that a listener presents. It may have one for each key type.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use rustls::sign::CertifiedKey;
 
 use super::keystores::Identity;
 
-/// All of them. A client gets the first that it can check, as from Java.
+/// The certificates of a listener. As in Java, a client gets the first whose signature scheme it
+/// supports.
 #[derive(Debug)]
 pub(super) struct Identities(Vec<Arc<CertifiedKey>>);
 
@@ -17,13 +18,17 @@ impl Identities {
         let certified = |Identity { key, chain }| {
             CertifiedKey::from_der(chain, key, provider)
                 .map(Arc::new)
-                .map_err(|error| format!("its private key cannot be used: {error}"))
+                .map_err(|error| format!("cannot use the private key: {error}"))
         };
         let all: Vec<_> = all.into_iter().map(certified).collect::<Result<_, _>>()?;
-        if all.is_empty() { Err("it has no private key".to_owned()) } else { Ok(Self(all)) }
+        if all.is_empty() {
+            Err("the key store contains no private key".to_owned())
+        } else {
+            Ok(Self(all))
+        }
     }
 
-    /// All certificates, in DER.
+    /// Returns all certificates in DER.
     pub(super) fn certificates(&self) -> impl Iterator<Item = &[u8]> {
         self.0.iter().flat_map(|one| &one.cert).map(AsRef::as_ref)
     }

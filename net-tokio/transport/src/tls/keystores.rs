@@ -1,4 +1,5 @@
-//! Reads private keys and certificates out of PEM text and out of PKCS#12 and JKS files, as Java does.
+//! Reads private keys and certificates from PEM text and from PKCS#12 and JKS files, with the same
+//! behaviour as Java.
 
 use p12_keystore::{CertificateBag, Pkcs12Archive};
 use pkcs8::EncryptedPrivateKeyInfoRef;
@@ -9,14 +10,14 @@ use rustls::pki_types::{
 use super::jks::{self, Entry};
 use super::pem;
 
-/// A private key and its certificates, its own first.
+/// A private key and its certificate chain, leaf first.
 #[derive(Debug)]
 pub(super) struct Identity {
     pub(super) key: PrivateKeyDer<'static>,
     pub(super) chain: Vec<CertificateDer<'static>>,
 }
 
-/// The password of a store, and that of its keys if it is another one.
+/// The password of a store, and the key password if it differs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Passwords {
     pub(super) store: Option<String>,
@@ -29,20 +30,21 @@ impl Passwords {
     }
 }
 
-/// Body of a fuzz target: any bytes as a key- and a truststore, whose password is known or not.
+/// The fuzz target that parses arbitrary bytes as a key store and a trust store, with and without a
+/// password.
 pub(super) fn fuzz(data: &[u8]) {
     let known = Passwords { store: Some("changeit".to_owned()), key: None };
     for passwords in [known, Passwords::default()] {
-        // Most are none of these, and whoever reads one is told why.
-        identities(data, &passwords).map(drop).unwrap_or_default();
-        trusted(data, &passwords).map(drop).unwrap_or_default();
+        // Most inputs are invalid, so errors are expected. Only panics matter.
+        let _ = identities(data, &passwords);
+        let _ = trusted(data, &passwords);
         let text = String::from_utf8_lossy(data);
-        identity_of_pem(&text, &passwords).map(drop).unwrap_or_default();
-        trusted_of_pem(&text).map(drop).unwrap_or_default();
+        let _ = identity_of_pem(&text, &passwords);
+        let _ = trusted_of_pem(&text);
     }
 }
 
-/// The identity in PEM text: a key, and all certificates in their order.
+/// Reads a private key and its certificate chain from PEM text.
 pub(super) fn identity_of_pem(text: &str, passwords: &Passwords) -> Result<Identity, String> {
     let (mut key, mut chain) = (None, Vec::new());
     for pem::Block { label, der } in pem::blocks(text)? {
@@ -52,12 +54,14 @@ pub(super) fn identity_of_pem(text: &str, passwords: &Passwords) -> Result<Ident
             "RSA PRIVATE KEY" => key = Some(PrivatePkcs1KeyDer::from(der).into()),
             "EC PRIVATE KEY" => key = Some(PrivateSec1KeyDer::from(der).into()),
             "ENCRYPTED PRIVATE KEY" => {
-                let password =
-                    passwords.key.as_ref().ok_or("the key is encrypted: set ssl.key.password")?;
+                let password = passwords
+                    .key
+                    .as_ref()
+                    .ok_or("the private key is encrypted; set ssl.key.password")?;
                 let hidden = EncryptedPrivateKeyInfoRef::try_from(&*der)
-                    .map_err(|error| format!("the private key cannot be read: {error}"))?;
+                    .map_err(|error| format!("cannot parse the encrypted private key: {error}"))?;
                 let plain = hidden.decrypt(password).map_err(|error| {
-                    format!("the private key cannot be decrypted with ssl.key.password: {error}")
+                    format!("cannot decrypt the private key with ssl.key.password: {error}")
                 })?;
                 key = Some(PrivatePkcs8KeyDer::from(plain.as_bytes().to_vec()).into());
             }
@@ -65,19 +69,20 @@ pub(super) fn identity_of_pem(text: &str, passwords: &Passwords) -> Result<Ident
         }
     }
     match key {
-        None => Err("it has no private key".to_owned()),
-        Some(_) if chain.is_empty() => Err("it has no certificate".to_owned()),
+        None => Err("the PEM data contains no private key".to_owned()),
+        Some(_) if chain.is_empty() => Err("the PEM data contains no certificate".to_owned()),
         Some(key) => Ok(Identity { key, chain }),
     }
 }
 
-/// All certificates in PEM text.
+/// Reads all certificates from PEM text.
 pub(super) fn trusted_of_pem(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let blocks = pem::blocks(text)?.into_iter();
     Ok(blocks.filter(|block| block.label == "CERTIFICATE").map(|block| block.der.into()).collect())
 }
 
-/// All identities in a PKCS#12 or JKS file. Which of both it is, its bytes say: Java looks there, too.
+/// Reads all keys and their chains from a PKCS#12 or JKS file. As in Java, the format is detected
+/// from the contents.
 pub(super) fn identities(file: &[u8], passwords: &Passwords) -> Result<Vec<Identity>, String> {
     if !file.starts_with(&jks::MAGIC) {
         return identities_of_pkcs12(&archive(file, passwords)?);
@@ -93,7 +98,8 @@ pub(super) fn identities(file: &[u8], passwords: &Passwords) -> Result<Vec<Ident
     Ok(found)
 }
 
-/// All certificates that a PKCS#12 or JKS file vouches for: those marked so, and those of its keys.
+/// Reads the trusted certificates of a PKCS#12 or JKS file: those marked as trusted, and the leaf
+/// certificates of its keys.
 pub(super) fn trusted(
     file: &[u8],
     passwords: &Passwords,
@@ -117,11 +123,12 @@ pub(super) fn trusted(
 
 fn archive(file: &[u8], passwords: &Passwords) -> Result<Pkcs12Archive, String> {
     if file.trim_ascii_start().starts_with(b"-----BEGIN") || file.starts_with(b"Bag Attributes") {
-        return Err("it is PEM text: set its type to PEM".to_owned());
+        return Err("the file is in PEM format; set the store type to PEM".to_owned());
     }
     let password = passwords.store.as_deref().unwrap_or_default();
-    Pkcs12Archive::from_pkcs12(file, password)
-        .map_err(|error| format!("its password is wrong, or it is no PKCS12 or JKS file: {error}"))
+    Pkcs12Archive::from_pkcs12(file, password).map_err(|error| {
+        format!("the store password is wrong, or the file is not in PKCS12 or JKS format: {error}")
+    })
 }
 
 fn identities_of_pkcs12(archive: &Pkcs12Archive) -> Result<Vec<Identity>, String> {
@@ -129,9 +136,13 @@ fn identities_of_pkcs12(archive: &Pkcs12Archive) -> Result<Vec<Identity>, String
     for key in &archive.keys {
         let id = key.local_key_id.as_ref().map(AsRef::as_ref);
         let of_key = |bag: &&CertificateBag| bag.local_key_id.as_deref() == id;
-        let own = archive.certs.iter().find(of_key).ok_or("a key has no certificate")?;
+        let own = archive
+            .certs
+            .iter()
+            .find(of_key)
+            .ok_or("the store contains a private key without a certificate")?;
         let mut chain = vec![own];
-        // Each certificate goes in once, so that a circle of issuers ends.
+        // Add each certificate only once, so that a cycle of issuers terminates.
         while let Some(last) = chain.last().filter(|last| last.cert.issuer() != last.cert.subject())
             && let Some(next) = archive
                 .certs

@@ -1,4 +1,4 @@
-//! TLS where there is none: in a simulated network, whose sockets it does not know.
+//! Stub for `madsim` builds, whose simulated sockets do not support TLS.
 
 use std::convert::Infallible;
 use std::io;
@@ -12,18 +12,18 @@ use crate::config_error::Refusal;
 use crate::listeners::Protocol;
 use crate::properties::Scope;
 
-/// There is no encrypted connection.
+/// Stub that cannot be constructed.
 pub(crate) struct Encrypted(Infallible);
 
-/// There is no listener that speaks it.
+/// Stub that cannot be constructed.
 #[derive(Debug)]
 pub(crate) struct Tls(Infallible);
 
-/// Nobody's servers are trusted.
+/// Stub that cannot be constructed.
 #[derive(Clone, Debug)]
 pub(crate) struct Roots(Infallible);
 
-/// There are no signatures either.
+/// Stub that verifies no signature.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PublicKey {
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
@@ -39,7 +39,7 @@ impl PublicKey {
     }
 }
 
-const ABSENT: &str = "there is no TLS in a simulated network";
+const ABSENT: &str = "TLS is not supported in madsim builds";
 
 impl Tls {
     pub(crate) fn read(

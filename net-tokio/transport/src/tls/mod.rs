@@ -1,10 +1,10 @@
-//! TLS of a listener: `rustls`, set up by what Apache Kafka's `ssl.` properties say.
+//! TLS for listeners, implemented with `rustls` and configured by Apache Kafka's `ssl.` properties.
 //!
-//! The cryptography is `aws-lc-rs`'s. `ring` would be built in a third of the time, but has no key
-//! exchange that withstands quantum computers, for which `rustls` has marked it as outdated.
+//! The cryptography provider is `aws-lc-rs`. `ring` would build in a third of the time, but it has
+//! no post-quantum key exchange, and `rustls` has marked it as outdated for that reason.
 //!
-//! Certificates are read again when their files change ([`Tls::refresh`]). Connections that are open
-//! keep what they began with.
+//! Certificates are reloaded when their files change ([`Tls::refresh`]). Existing connections are
+//! not affected.
 
 mod client_verifier;
 mod config;
@@ -40,10 +40,10 @@ use crate::config_error::Refusal;
 use crate::listeners::Protocol;
 use crate::properties::Scope;
 
-/// An encrypted connection.
+/// The server side of a TLS connection.
 pub type Encrypted = tokio_rustls::server::TlsStream<TcpStream>;
 
-/// TLS as one listener speaks it.
+/// The TLS acceptor of one listener.
 #[derive(Debug)]
 pub struct Tls {
     listener: String,
@@ -54,12 +54,13 @@ pub struct Tls {
 #[derive(Clone, Debug)]
 struct Current {
     config: Arc<ServerConfig>,
-    /// Those of the files that were read last, whether they could be used or not.
+    /// The stamps of the key store and trust store when they were last read, even if they were
+    /// invalid.
     stamps: [Stamp; 2],
 }
 
 impl Tls {
-    /// What a listener's properties say, its files read; what deserves a warning goes to `warnings`.
+    /// Reads a listener's properties and loads its files. Appends any warnings to `warnings`.
     pub fn read(
         listener: &str,
         scope: &Scope<'_>,
@@ -73,7 +74,8 @@ impl Tls {
         Ok(Self { listener: listener.to_owned(), wanted, current })
     }
 
-    /// Makes a connection an encrypted one; with its client's name, if it showed a certificate.
+    /// Performs the TLS handshake. Returns the stream, and the subject of the client certificate if
+    /// there is one.
     pub async fn accept(
         &self,
         stream: TcpStream,
@@ -82,21 +84,22 @@ impl Tls {
         let stream = TlsAcceptor::from(config).accept(stream).into_fallible().await?;
         let own = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         match own.map(|own| distinguished_name::subject(own)) {
-            // Who shows a certificate is never taken for somebody who shows none.
+            // A client that presents a certificate must never be treated as anonymous.
             Some(None) => {
-                let error = io::Error::other("the certificate's subject cannot be read");
+                let error = io::Error::other("cannot parse the subject of the client certificate");
                 Err((error, stream.into_inner().0))
             }
             subject => Ok((stream, subject.flatten())),
         }
     }
 
-    /// Whether nobody is served who shows no certificate.
+    /// Returns whether clients must present a certificate.
     pub fn requires_certificates(&self) -> bool {
         self.wanted.client_auth == ClientAuth::Required
     }
 
-    /// Takes in files that changed. What cannot be used leaves all as it was.
+    /// Reloads the files if they have changed. Keeps the current configuration if the new files are
+    /// invalid.
     pub fn refresh(&self) {
         let stamps = stamps(&self.wanted);
         if stamps == self.current().stamps {
@@ -108,16 +111,17 @@ impl Tls {
         match config {
             Ok(config) => {
                 current.config = config;
-                tracing::info!("{} shows new certificates from now on", self.listener);
+                tracing::info!(listener = %self.listener, "reloaded TLS certificates");
             }
-            Err(refusal) => tracing::error!(
-                "{} goes on with its old certificates, since the new ones cannot be used: {refusal}",
-                self.listener
+            Err(error) => tracing::error!(
+                listener = %self.listener,
+                %error,
+                "failed to reload TLS certificates; keeping the previous ones"
             ),
         }
     }
 
-    /// Warns of certificates that end soon.
+    /// Logs a warning for each certificate that expires soon.
     pub fn warn_of_expiry(&self) {
         if let Ok(identities) = self.wanted.identity.identities() {
             let chains = identities.iter().flat_map(|identity| &identity.chain);
@@ -130,7 +134,7 @@ impl Tls {
     }
 }
 
-/// Any bytes as a file with keys or certificates.
+/// The fuzz target for key store and trust store files.
 pub(crate) fn fuzz(data: &[u8]) {
     keystores::fuzz(data);
 }
@@ -139,7 +143,7 @@ fn stamps(wanted: &Wanted) -> [Stamp; 2] {
     [wanted.identity.stamp(), wanted.trusted.as_ref().and_then(Source::stamp)]
 }
 
-/// Reads the files, and makes of them what the next connections get.
+/// Loads the files and builds the configuration for new connections.
 fn config(listener: &str, wanted: &Wanted) -> Result<Arc<ServerConfig>, Refusal> {
     let provider = Arc::new(CryptoProvider {
         cipher_suites: wanted.suites.clone(),

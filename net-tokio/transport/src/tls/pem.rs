@@ -1,10 +1,10 @@
-//! PEM text as people put it into files, and into properties, where it has lost its line ends.
+//! Parses PEM text from files, and from properties, where the line breaks have been removed.
 
 use base64::Engine;
 
 use crate::base64_engines::LENIENT;
 
-/// What one BEGIN and its END enclose.
+/// The contents between a BEGIN line and its END line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Block<'a> {
     pub(super) label: &'a str,
@@ -15,20 +15,25 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-/// All blocks of a text; what is between them counts for nothing.
+/// Parses all blocks. Text between the blocks is ignored.
 pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     let (mut blocks, mut rest) = (Vec::new(), text);
     while let Some((_, after)) = rest.split_once(BEGIN) {
-        let (label, after) = after.split_once(DASHES).ok_or("a BEGIN line is cut short")?;
-        let (body, after) =
-            after.split_once(END).ok_or_else(|| format!("{label} has no END line"))?;
+        let (label, after) =
+            after.split_once(DASHES).ok_or("invalid PEM data: a BEGIN line is incomplete")?;
+        let (body, after) = after
+            .split_once(END)
+            .ok_or_else(|| format!("invalid PEM data: the {label} block has no END line"))?;
         if body.contains("DEK-Info") {
             return Err(format!(
-                "{label} is encrypted in OpenSSL's old way: `openssl pkcs8 -topk8` writes it anew"
+                "the {label} block uses OpenSSL's legacy encryption, which is not \
+                     supported; convert it with `openssl pkcs8 -topk8`"
             ));
         }
         let body: String = body.split_ascii_whitespace().collect();
-        let der = LENIENT.decode(body).map_err(|error| format!("{label}: {error}"))?;
+        let der = LENIENT
+            .decode(body)
+            .map_err(|error| format!("invalid Base64 in the {label} block: {error}"))?;
         blocks.push(Block { label, der });
         rest = after;
     }
@@ -40,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_read_with_and_without_its_line_ends() {
+    fn pem_is_parsed_with_and_without_line_breaks() {
         let lines = "Bag Attributes\n-----BEGIN CERTIFICATE-----\nAQID\nBAU=\n-----END CERTIFICATE-----\n\
             \n-----BEGIN PRIVATE KEY-----\r\nBg==\r\n-----END PRIVATE KEY-----";
         let expected = [
@@ -53,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_or_no_base64_is_refused() {
+    fn truncated_or_invalid_pem_is_rejected() {
         for text in [
             "-----BEGIN CERTIFICATE",
             "-----BEGIN CERTIFICATE-----\nAQID",

@@ -1,4 +1,4 @@
-//! Signatures of tokens, by their names in JSON Web Algorithms.
+//! Verifies token signatures. Algorithms are identified by their JSON Web Algorithms names.
 
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED, ED25519,
@@ -7,15 +7,15 @@ use aws_lc_rs::signature::{
     RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 
-/// A key that signatures can be checked with.
+/// A public key for verifying signatures.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PublicKey {
-    /// Both numbers without leading zeros.
+    /// The modulus and exponent, without leading zeros.
     Rsa {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// An uncompressed point, as those below.
+    /// An uncompressed point, as for the other NIST curves.
     P256(Vec<u8>),
     P384(Vec<u8>),
     P521(Vec<u8>),
@@ -23,7 +23,7 @@ pub(crate) enum PublicKey {
 }
 
 impl PublicKey {
-    /// Whether a text was signed with its other half.
+    /// Returns whether `signature` is a valid signature of `text` for this key.
     pub(crate) fn has_signed(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> bool {
         let checked = |kind: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(kind, key).verify(text, signature)

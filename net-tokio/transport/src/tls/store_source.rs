@@ -1,4 +1,4 @@
-//! Where keys and certificates come from: a file, or the text of a property.
+//! The source of a key store or trust store: a file, or PEM text in a property.
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt;
@@ -10,9 +10,9 @@ use super::keystores;
 use super::keystores::{Identity, Passwords};
 use crate::config_error::Refusal;
 
-/// One of them.
+/// The source of one store.
 pub(super) struct Source {
-    /// The property that names it.
+    /// The property that configures the store.
     property: String,
     place: Place,
     passwords: Passwords,
@@ -23,10 +23,10 @@ enum Place {
     Text(String),
 }
 
-/// What changes with a file: its place on the disk, its length, and when it was written.
+/// The inode, length and modification time of a file, used to detect changes.
 pub(super) type Stamp = Option<(u64, u64, i64, i64)>;
 
-/// Says where, not what: there are secrets in it.
+/// Shows only the property name, because the contents are secret.
 impl fmt::Debug for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.property)
@@ -70,12 +70,12 @@ impl Source {
         read.map_err(|reason| self.refuse(reason))
     }
 
-    /// Says what is wrong with it.
+    /// Creates an error for the property that configures this store.
     pub(super) fn refuse(&self, reason: impl Into<String>) -> Refusal {
         Refusal::new(&self.property, reason)
     }
 
-    /// Differs after the file was changed or replaced.
+    /// Returns a value that changes when the file is modified or replaced.
     pub(super) fn stamp(&self) -> Stamp {
         let Place::File { path, .. } = &self.place else { return None };
         let file = std::fs::metadata(path).ok()?;

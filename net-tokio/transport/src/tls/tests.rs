@@ -1,4 +1,5 @@
-//! Keys, certificates and names in all forms that people have them in, made by `tests/stores/make.sh`.
+//! Tests with keys, certificates and subjects in all supported formats. `tests/stores/make.sh`
+//! generates the files.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +8,7 @@ use super::*;
 
 fn file(name: &str) -> Vec<u8> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/stores").join(name);
-    fs::read(path).expect("a file")
+    fs::read(path).expect("read the test file")
 }
 
 fn passwords(store: &str) -> keystores::Passwords {
@@ -19,7 +20,7 @@ fn text(name: &str) -> String {
 }
 
 #[test]
-fn one_key_is_found_in_every_form() {
+fn same_key_is_loaded_from_every_format() {
     let plain = keystores::identity_of_pem(&text("server.pem"), &passwords("")).expect("readable");
     for name in [
         "openssl.p12",
@@ -41,12 +42,12 @@ fn one_key_is_found_in_every_form() {
         let provider = aws_lc_rs::default_provider();
         let (key, chain) = (found.key.clone_key(), found.chain.clone());
         let certified = rustls::sign::CertifiedKey::from_der(chain, key, &provider);
-        certified.expect(name).keys_match().expect("the key is the certificate's");
+        certified.expect(name).keys_match().expect("the key matches the certificate");
     }
 }
 
 #[test]
-fn a_wrong_password_is_told() {
+fn wrong_password_or_format_is_reported() {
     for name in ["openssl.p12", "openssl-legacy.p12", "keytool.p12", "keytool.jks"] {
         let refused = keystores::identities(&file(name), &passwords("change")).expect_err(name);
         assert!(refused.contains("password is wrong"), "{name}: {refused}");
@@ -54,23 +55,23 @@ fn a_wrong_password_is_told() {
     let refused = keystores::identity_of_pem(&text("encrypted.pem"), &passwords("changeit"));
     assert!(refused.expect_err("no key password").contains("set ssl.key.password"));
     let refused = keystores::identities(&file("server.pem"), &passwords("changeit"));
-    assert!(refused.expect_err("PEM").contains("set its type to PEM"));
+    assert!(refused.expect_err("PEM").contains("set the store type to PEM"));
 }
 
 #[test]
-fn authorities_are_found_where_keytool_puts_them() {
+fn trusted_certificates_are_loaded_from_keytool_stores() {
     let ca = keystores::trusted_of_pem(&text("ca.pem")).expect("readable");
     for name in ["trust.p12", "trust.jks"] {
         let trusted = keystores::trusted(&file(name), &passwords("changeit")).expect(name);
         assert_eq!(trusted, ca, "{name}");
     }
-    // Java trusts a certificate whose key it has, too.
+    // Java also trusts the certificate of a key entry.
     let own = keystores::trusted(&file("keytool.jks"), &passwords("changeit")).expect("readable");
     assert_eq!(own.len(), 1);
 }
 
 #[test]
-fn subjects_are_written_as_java_writes_them() {
+fn subject_format_matches_java() {
     let expected = text("names.tsv");
     let lines: Vec<(&str, &str)> =
         expected.lines().map(|line| line.split_once('\t').expect("two columns")).collect();
@@ -86,16 +87,16 @@ fn subjects_are_written_as_java_writes_them() {
 }
 
 #[test]
-fn a_certificate_is_warned_of_a_month_before_its_end() {
+fn expiry_warning_starts_thirty_days_before_expiry() {
     let own = &keystores::trusted_of_pem(&text("server.pem")).expect("readable")[0];
     let (_, read) = x509_parser::parse_x509_certificate(own).expect("readable");
     let end = read.validity().not_after.timestamp();
     const DAY_S: i64 = 24 * 60 * 60;
     for (before_s, expected) in [
         (31 * DAY_S, None),
-        (30 * DAY_S - 1, Some("ends in 29 days")),
-        (1, Some("ends in 0 days")),
-        (-1, Some("has ended")),
+        (30 * DAY_S - 1, Some("expires in 29 days")),
+        (1, Some("expires in 0 days")),
+        (-1, Some("has expired")),
     ] {
         let warning = expiry::warning(own, end - before_s).unwrap_or_default();
         assert!(warning.contains(expected.unwrap_or_default()), "{warning}");

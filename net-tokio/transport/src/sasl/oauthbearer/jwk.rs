@@ -1,4 +1,4 @@
-//! Public keys as issuers publish them (JSON Web Keys), and signatures by them.
+//! JSON Web Keys and the verification of token signatures with them.
 
 use base64::Engine;
 use serde_json::Value;
@@ -7,33 +7,37 @@ use super::jwt::{Object, Token};
 use crate::base64_engines::OF_TOKENS;
 use crate::tls::PublicKey;
 
-/// One key that signatures can be checked with.
+/// A public key for verifying signatures.
 #[derive(Debug, PartialEq, Eq)]
 struct Key {
     id: Option<String>,
-    /// The one algorithm that it is for, if it says so.
+    /// The only algorithm that the key may be used with, if the JWK specifies one.
     algorithm: Option<String>,
     material: PublicKey,
 }
 
-/// All keys of an issuer.
+/// The keys of an issuer.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeySet(Vec<Key>);
 
 impl KeySet {
-    /// Reads `{"keys": […]}`. Keys of kinds that are not known here are passed over.
+    /// Parses a JWKS document. Keys of unsupported types are skipped.
     pub(crate) fn read(text: &str) -> Result<Self, String> {
         let set: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let keys = set.get("keys").and_then(Value::as_array).ok_or("there is no list of keys")?;
+        let keys = set
+            .get("keys")
+            .and_then(Value::as_array)
+            .ok_or("the JWKS document has no `keys` array")?;
         let usable: Vec<Key> =
             keys.iter().filter_map(Value::as_object).filter_map(Key::read).collect();
         if usable.is_empty() {
-            return Err("there is no key that can check signatures".to_owned());
+            return Err("the JWKS document contains no supported signature key".to_owned());
         }
         Ok(Self(usable))
     }
 
-    /// Whether one of them has signed a token. `None` when the token names a key that is not there.
+    /// Returns whether a key of this set signed the token, or `None` if the token's key id is not
+    /// in the set.
     pub(super) fn have_signed(&self, token: &Token<'_>) -> Option<bool> {
         let named = token.header.get("kid").and_then(Value::as_str);
         let is_meant = |key: &&Key| named.is_none() || key.id.as_deref() == named;
@@ -51,7 +55,7 @@ impl Key {
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        // An uncompressed point, of which each half has its full length.
+        // An uncompressed point. Both coordinates must have their full length.
         let point = |half: usize| {
             let (x, y) = (bytes("x")?, bytes("y")?);
             (x.len() == half && y.len() == half).then(|| [&[4], &*x, &*y].concat())

@@ -1,5 +1,5 @@
-//! Where an issuer's keys come from: a file that is read again when it changes, or an address that is
-//! asked again and again. While neither can be had, the keys of before hold.
+//! The source of an issuer's keys: a file that is reloaded when it changes, or a URL that is
+//! polled. If the source is unavailable, the cached keys stay in use.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,12 +14,12 @@ use crate::config_error::Refusal;
 use crate::properties::Scope;
 use crate::tls::{self, Roots};
 
-/// Time between two requests at least, however many tokens name keys that are not known.
+/// The minimum interval between refreshes that are triggered by unknown key ids.
 const REST_MIN: Duration = Duration::from_secs(10);
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
-/// The keys, and their place.
+/// The cached keys and their location.
 #[derive(Debug)]
 pub struct Keys {
     place: Place,
@@ -29,7 +29,7 @@ pub struct Keys {
 #[derive(Debug, Default)]
 struct Known {
     keys: Arc<KeySet>,
-    /// When the file was written that was read last, whether it could be used or not.
+    /// The modification time of the file when it was last read, even if it was invalid.
     written: Option<SystemTime>,
 }
 
@@ -46,28 +46,31 @@ struct Address {
     refresh: Duration,
     retry: Duration,
     retry_max: Duration,
-    /// Told when a token names a key that is not known.
+    /// Notified when a token has an unknown key id.
     is_wanted: Notify,
 }
 
 impl Keys {
-    /// By the properties of a listener; `options` are those of its JAAS line.
+    /// Creates the source from a listener's properties. `options` are the options of its JAAS
+    /// module.
     pub(super) fn read(scope: &Scope<'_>, options: &Scope<'_>) -> Result<Self, Refusal> {
         let url = scope.get(URL).ok_or_else(|| {
-            scope.refuse(URL, "is not set, so there are no keys to check tokens with")
+            scope.refuse(URL, "is not set, but is required to verify token signatures")
         })?;
         let ms = |name: &str, default| {
             let name = format!("sasl.oauthbearer.jwks.endpoint.{name}.ms");
             scope.parsed(&name, default).map(Duration::from_millis)
         };
         let place = if let Some(path) = url.strip_prefix("file:") {
-            // Three slashes or one.
+            // Accept both `file:///path` and `file:/path`.
             let path = path.strip_prefix("//").unwrap_or(path);
             Place::File(PathBuf::from(path))
         } else if url.starts_with("https://") || url.starts_with("http://") {
             if url.starts_with("http:") {
                 tracing::warn!(
-                    "{URL} is not encrypted: whoever is on the way to it can log in as anybody"
+                    property = URL,
+                    "the JWKS endpoint uses unencrypted HTTP, so an attacker on the network path \
+                     can authenticate as any user; use an https:// URL"
                 );
             }
             Place::Address(Address {
@@ -79,19 +82,23 @@ impl Keys {
                 is_wanted: Notify::new(),
             })
         } else {
-            return Err(scope.refuse(URL, format!("`{url}` begins with neither https: nor file:")));
+            return Err(scope.refuse(
+                URL,
+                format!("unsupported URL `{url}`; it must start with https://, http:// or file:"),
+            ));
         };
         let mut known = Known::default();
         if let Place::File(path) = &place {
             known.written = written(path);
             let keys = from_file(path);
-            known.keys =
-                keys.map_err(|reason| scope.refuse(URL, format!("{}: {reason}", path.display())))?;
+            known.keys = keys.map_err(|reason| {
+                scope.refuse(URL, format!("cannot load the JWKS file {}: {reason}", path.display()))
+            })?;
         }
         Ok(Self { place, known: Mutex::new(known) })
     }
 
-    /// Whether one of them has signed a token.
+    /// Returns whether one of the keys signed the token.
     pub(super) fn have_signed(&self, token: &Token<'_>) -> bool {
         self.read_if_changed();
         let keys = Arc::clone(&self.known().keys);
@@ -114,12 +121,12 @@ impl Keys {
             Ok(keys) => known.keys = keys,
             Err(reason) => {
                 let path = path.display();
-                tracing::error!("{path}: {reason}; the keys of before hold");
+                tracing::error!(%path, reason, "failed to reload the JWKS file; using cached keys");
             }
         }
     }
 
-    /// Takes over those of another one, if they come from the same address.
+    /// Reuses the keys of a previous source if it has the same URL.
     pub(crate) fn keep(&self, before: &Self) {
         let url = |keys: &Self| match &keys.place {
             Place::Address(Address { url, .. }) => Some(url.clone()),
@@ -131,12 +138,12 @@ impl Keys {
         }
     }
 
-    /// Whether they have to be fetched.
+    /// Returns whether the keys are fetched from a URL.
     pub(crate) fn are_remote(&self) -> bool {
         matches!(self.place, Place::Address(_))
     }
 
-    /// Fetches them for ever. Blocks its thread.
+    /// Refreshes the keys from the URL in an endless loop. Blocks its thread during requests.
     pub async fn fetch(&self) {
         let Place::Address(address) = &self.place else { return };
         let Address { url, roots, refresh, retry, retry_max, is_wanted } = address;
@@ -160,10 +167,10 @@ impl Keys {
                 }
                 Err(reason) => {
                     if rest == *retry {
-                        tracing::error!("no keys from {url}: {reason}; those of before hold");
+                        tracing::error!(%url, reason, "failed to refresh JWKS; using cached keys");
                     }
                     tokio::time::sleep(rest).await;
-                    // Not zero, so that it grows, and the thread rests.
+                    // At least 1 ms, so that the backoff grows and the thread does not spin.
                     rest = (rest * 2).clamp(Duration::from_millis(1), (*retry_max).max(*retry));
                 }
             }

@@ -1,4 +1,5 @@
-//! JSON Web Tokens: three parts in Base64, of which two are JSON.
+//! Parses JSON Web Tokens, which consist of a JSON header, JSON claims and a signature, each in
+//! Base64.
 
 use base64::Engine;
 use serde_json::{Map, Value};
@@ -6,15 +7,15 @@ use serde_json::{Map, Value};
 use super::Invalid;
 use crate::base64_engines::OF_TOKENS;
 
-/// An object of JSON.
+/// A JSON object.
 pub(super) type Object = Map<String, Value>;
 
-/// A token, taken apart.
+/// A parsed JWT.
 #[derive(Debug)]
 pub(crate) struct Token<'a> {
     pub(super) header: Object,
     pub(super) claims: Object,
-    /// The bytes that the signature is of.
+    /// The part of the token that the signature covers.
     pub(crate) signed: &'a str,
     pub(super) signature: Vec<u8>,
 }
@@ -23,7 +24,7 @@ impl<'a> Token<'a> {
     pub(crate) fn read(text: &'a str) -> Result<Self, Invalid> {
         let parts: Vec<&str> = text.split('.').collect();
         let [header, claims, signature] = parts[..] else {
-            return Err("it does not have three parts".into());
+            return Err("the token does not consist of three dot-separated parts".into());
         };
         Ok(Self {
             header: object(header)?,
@@ -33,31 +34,32 @@ impl<'a> Token<'a> {
         })
     }
 
-    /// A time that it has, in ms since 1970.
+    /// Returns a time claim in milliseconds since the Unix epoch.
     pub(crate) fn time_ms(&self, claim: &str) -> Result<Option<i64>, Invalid> {
         match self.claims.get(claim) {
             None | Some(Value::Null) => Ok(None),
             Some(value) => match value.as_f64() {
                 #[expect(
                     clippy::cast_possible_truncation,
-                    reason = "a time beyond all is the last"
+                    reason = "the cast saturates for times that are out of range"
                 )]
                 Some(seconds) => Ok(Some((seconds * 1000.0) as i64)),
-                None => Err(Invalid::Token(format!("its {claim} is no time"))),
+                None => Err(Invalid::Token(format!("the {claim} claim is not a number"))),
             },
         }
     }
 
-    /// A text that it has.
+    /// Returns a string claim.
     pub(super) fn text(&self, claim: &str) -> Option<&str> {
         self.claims.get(claim)?.as_str()
     }
 }
 
 fn bytes(part: &str) -> Result<Vec<u8>, Invalid> {
-    OF_TOKENS.decode(part).map_err(|_| "a part of it is no Base64".into())
+    OF_TOKENS.decode(part).map_err(|_| "a part of the token is not valid Base64".into())
 }
 
 fn object(part: &str) -> Result<Object, Invalid> {
-    serde_json::from_slice(&bytes(part)?).map_err(|_| "a part of it is no JSON object".into())
+    serde_json::from_slice(&bytes(part)?)
+        .map_err(|_| "the token's header or payload is not a JSON object".into())
 }

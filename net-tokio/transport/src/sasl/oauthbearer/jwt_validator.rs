@@ -1,4 +1,4 @@
-//! Tokens that an issuer signed, checked as Apache Kafka's `BrokerJwtValidator` does.
+//! Validates signed tokens, like Apache Kafka's `BrokerJwtValidator`.
 
 use serde_json::Value;
 
@@ -8,10 +8,10 @@ use super::{Claims, Invalid};
 use crate::config_error::Refusal;
 use crate::properties::Scope;
 
-/// What is asked of them.
+/// The validator for signed tokens.
 #[derive(Debug)]
 pub struct Signed {
-    /// Of which a token must name one; any will do if there are none.
+    /// The expected audiences, of which a token must name one. If empty, any audience is accepted.
     audiences: Vec<String>,
     issuer: Option<String>,
     user_claim: String,
@@ -21,16 +21,25 @@ pub struct Signed {
 }
 
 impl Signed {
-    /// By the `sasl.oauthbearer.` properties of a listener. `options` are those of its JAAS line.
+    /// Creates the validator from a listener's `sasl.oauthbearer.` properties. `options` are the
+    /// options of its JAAS module.
     pub(crate) fn read(scope: &Scope<'_>, options: &Scope<'_>) -> Result<Self, Refusal> {
         let (audience, issuer) =
             ("sasl.oauthbearer.expected.audience", "sasl.oauthbearer.expected.issuer");
         for (expected, unverified, what) in [
-            (audience, "sasl.oauthbearer.allow.unverified.audience", "for whom tokens are"),
-            (issuer, "sasl.oauthbearer.allow.unverified.issuer", "whose tokens are taken"),
+            (
+                audience,
+                "sasl.oauthbearer.allow.unverified.audience",
+                "the audience that tokens must have",
+            ),
+            (
+                issuer,
+                "sasl.oauthbearer.allow.unverified.issuer",
+                "the issuer that tokens must have",
+            ),
         ] {
             if scope.get(expected).is_none() && !scope.is_true(unverified)? {
-                let reason = format!("is not set: say {what}, or set {unverified}=true");
+                let reason = format!("is not set; set it to {what}, or set {unverified}=true");
                 return Err(scope.refuse(expected, reason));
             }
         }
@@ -49,7 +58,7 @@ impl Signed {
         })
     }
 
-    /// Where the keys come from.
+    /// Returns the source of the keys.
     pub(crate) fn keys(&self) -> &Keys {
         &self.keys
     }
@@ -57,28 +66,28 @@ impl Signed {
     pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
         let token = Token::read(token)?;
         if !self.keys.have_signed(&token) {
-            return Err("none of the keys that are known has signed it".into());
+            return Err("the token's signature does not match any known key".into());
         }
         self.judge(&token, now_ms)
     }
 
-    /// Whether what a signed token says is fit.
+    /// Validates the claims of a token whose signature has been verified.
     fn judge(&self, token: &Token<'_>, now_ms: i64) -> Result<Claims, Invalid> {
-        let ends_at_ms = token.time_ms("exp")?.ok_or("it has no end")?;
-        let issued_at_ms = token.time_ms("iat")?.ok_or("it does not say when it was issued")?;
+        let ends_at_ms = token.time_ms("exp")?.ok_or("the token has no exp claim")?;
+        let issued_at_ms = token.time_ms("iat")?.ok_or("the token has no iat claim")?;
         if now_ms.saturating_sub(self.skew_ms) >= ends_at_ms {
-            return Err("it has ended".into());
+            return Err("the token has expired".into());
         }
         let begins_at_ms = token.time_ms("nbf")?;
         if begins_at_ms.is_some_and(|begins| begins > now_ms.saturating_add(self.skew_ms)) {
-            return Err("it is not valid yet".into());
+            return Err("the token is not valid yet (nbf claim)".into());
         }
         if ends_at_ms < 0 || issued_at_ms < 0 {
-            return Err("its times are before all".into());
+            return Err("the exp or iat claim is negative".into());
         }
         let is_of_issuer = |issuer: &String| token.text("iss") == Some(issuer);
         if !self.issuer.as_ref().is_none_or(is_of_issuer) {
-            return Err("another issuer is expected".into());
+            return Err("the iss claim does not match sasl.oauthbearer.expected.issuer".into());
         }
         let is_for = |audience: &String| match token.claims.get("aud") {
             Some(Value::String(one)) => one == audience,
@@ -86,17 +95,20 @@ impl Signed {
             _ => false,
         };
         if !self.audiences.is_empty() && !self.audiences.iter().any(is_for) {
-            return Err("it is for others".into());
+            return Err("the aud claim does not match sasl.oauthbearer.expected.audience".into());
         }
         if !has_scopes(token.claims.get(&self.scope_claim)) {
-            return Err("its scopes are not well formed".into());
+            return Err("the scope claim contains an empty, duplicate or non-string value".into());
         }
         let user = token.text(&self.user_claim).filter(|user| !user.trim().is_empty());
-        Ok(Claims { user: user.ok_or("it names nobody")?.trim().to_owned(), ends_at_ms })
+        Ok(Claims {
+            user: user.ok_or("the subject claim is missing or empty")?.trim().to_owned(),
+            ends_at_ms,
+        })
     }
 }
 
-/// Whether scopes are none, or texts that differ and are not empty.
+/// Returns whether the scope claim is absent or consists of distinct, non-empty strings.
 fn has_scopes(claim: Option<&Value>) -> bool {
     let is_text = |value: &Value| value.as_str().is_some_and(|text| !text.trim().is_empty());
     match claim {

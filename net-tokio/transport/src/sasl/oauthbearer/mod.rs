@@ -1,4 +1,4 @@
-//! OAUTHBEARER (RFC 7628): a client shows a token that says who it is.
+//! SASL/OAUTHBEARER (RFC 7628): the client authenticates with a bearer token.
 
 pub(crate) mod jwk;
 pub(crate) mod jwks_source;
@@ -14,29 +14,29 @@ use self::jwt_validator::Signed;
 use self::unsecured::Unsigned;
 use super::{Passed, Refused, Step};
 
-/// Who checks tokens.
+/// The validator for bearer tokens.
 #[derive(Debug)]
 pub enum Validator {
-    /// Takes only those that somebody known has signed.
+    /// Accepts only tokens that are signed by a trusted key.
     Signed(Signed),
-    /// Takes what tokens say of themselves, for tests.
+    /// Accepts unsigned tokens. For testing only.
     Unsigned(Unsigned),
 }
 
-/// What a token says that holds.
+/// The claims of a valid token.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) user: String,
-    /// When it ends, in ms since 1970.
+    /// The expiry time in milliseconds since the Unix epoch.
     pub(super) ends_at_ms: i64,
 }
 
-/// Why a token is refused.
+/// The reason why a token is rejected.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Invalid {
-    /// For the log: why.
+    /// The token is invalid. The reason is logged but not sent to the client.
     Token(String),
-    /// It lacks one of these scopes.
+    /// The token lacks one of these required scopes.
     Scope(String),
 }
 
@@ -46,30 +46,31 @@ impl From<&str> for Invalid {
     }
 }
 
-/// One login.
+/// The state of one OAUTHBEARER exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Bearer {
-    /// What the client was told of its last token. It is to confirm that before it is refused.
+    /// The error that was sent as a challenge. The client must acknowledge it before authentication
+    /// fails.
     told: Option<String>,
 }
 
-/// What a client sends to confirm that it was told.
+/// The message with which a client acknowledges an error challenge.
 const CONFIRMATION: &[u8] = b"\x01";
 
 static MESSAGE: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"(?:[\x01-\x7f&&[^=,]]|=2C|=3D)+";
     let pairs = r"(?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)*";
-    Regex::new(&format!(r"\An,(?:a=({name}))?,\x01({pairs})\x01\z")).expect("a constant pattern")
+    Regex::new(&format!(r"\An,(?:a=({name}))?,\x01({pairs})\x01\z")).expect("the pattern is valid")
 });
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"\A([0-9A-Za-z_]+) +([-_.a-zA-Z0-9]+)\z").expect("a constant pattern")
+    Regex::new(r"\A([0-9A-Za-z_]+) +([-_.a-zA-Z0-9]+)\z").expect("the pattern is valid")
 });
 
-/// Whom a client means to act as, and its token.
+/// Parses a client's initial message and returns the authorization id and the token.
 pub(crate) fn read(message: &[u8]) -> Option<(&str, &str)> {
     let found = MESSAGE.captures(std::str::from_utf8(message).ok()?)?;
     let mut pairs = found.get(2)?.as_str().rsplit('\x01').filter_map(|pair| pair.split_once('='));
-    // Of two the last one counts.
+    // If the key occurs several times, the last one wins.
     let (_, shown) = pairs.find(|(name, _)| *name == "auth")?;
     let (_, [scheme, token]) = TOKEN.captures(shown)?.extract();
     let acts_as = found.get(1).map_or("", |name| name.as_str());
@@ -96,7 +97,7 @@ impl Bearer {
             Err(invalid) => {
                 let told = match invalid {
                     Invalid::Token(reason) => {
-                        tracing::info!(reason, "refused a token");
+                        tracing::info!(reason, "rejected OAUTHBEARER token");
                         r#"{"status":"invalid_token"}"#.to_owned()
                     }
                     Invalid::Scope(scope) => {
@@ -124,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_found_where_clients_put_it() {
+    fn token_is_extracted_from_the_initial_client_message() {
         for (message, expected) in [
             ("n,,\x01auth=Bearer a.b.c\x01\x01", Some(("", "a.b.c"))),
             (
@@ -143,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_message_is_read_or_refused(text: String) {
+        fn arbitrary_message_does_not_panic(text: String) {
             read(text.as_bytes());
             read(format!("n,,\x01auth=Bearer {text}\x01\x01").as_bytes());
         }

@@ -1,5 +1,6 @@
-//! Tokens that nobody signed, which Apache Kafka takes where no other class is named
-//! (`OAuthBearerUnsecuredValidatorCallbackHandler`). Whoever makes one is who it says.
+//! Validates unsigned tokens, like Apache Kafka's default
+//! `OAuthBearerUnsecuredValidatorCallbackHandler`. A client can claim any identity with such a
+//! token.
 
 use serde_json::Value;
 
@@ -7,7 +8,7 @@ use super::jwt::Token;
 use super::{Claims, Invalid};
 use crate::sasl::jaas::Module;
 
-/// What is asked of them.
+/// The validator for unsigned tokens.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Unsigned {
     user_claim: String,
@@ -17,7 +18,7 @@ pub struct Unsigned {
 }
 
 impl Unsigned {
-    /// By the options of a JAAS line.
+    /// Creates the validator from the options of a JAAS module.
     pub(crate) fn of(module: &Module) -> Result<Self, String> {
         let option = |name: &str| {
             let value = module.options.get(&format!("unsecuredValidator{name}"));
@@ -30,7 +31,10 @@ impl Unsigned {
             scope_claim: option("ScopeClaimName").unwrap_or("scope").to_owned(),
             required_scope: words(option("RequiredScope").unwrap_or_default()),
             skew_ms: skew_ms.ok_or_else(|| {
-                format!("unsecuredValidatorAllowableClockSkewMs: `{skew}` is no number of ms")
+                format!(
+                    "invalid value `{skew}` for unsecuredValidatorAllowableClockSkewMs; \
+                     expected a non-negative number of milliseconds"
+                )
             })?,
         })
     }
@@ -38,23 +42,26 @@ impl Unsigned {
     pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
         let token = Token::read(token)?;
         if token.header.get("alg").and_then(Value::as_str) != Some("none") {
-            return Err("it is signed, and no keys are known to check that with".into());
+            return Err(
+                "the token's alg is not `none`, but the listener accepts only unsigned tokens"
+                    .into(),
+            );
         }
         if !token.signature.is_empty() {
-            return Err("it has a signature and says that it has none".into());
+            return Err("the token has a signature although its alg is `none`".into());
         }
         let user = token.text(&self.user_claim).filter(|user| !user.trim().is_empty());
-        let user = user.ok_or("it names nobody")?.to_owned();
-        let ends_at_ms = token.time_ms("exp")?.ok_or("it has no end")?;
+        let user = user.ok_or("the subject claim is missing or empty")?.to_owned();
+        let ends_at_ms = token.time_ms("exp")?.ok_or("the token has no exp claim")?;
         let issued_at_ms = token.time_ms("iat")?;
         if now_ms.saturating_sub(self.skew_ms) >= ends_at_ms {
-            return Err("it has ended".into());
+            return Err("the token has expired".into());
         }
         if issued_at_ms.is_some_and(|issued| issued > now_ms.saturating_add(self.skew_ms)) {
-            return Err("it was issued in the future".into());
+            return Err("the token was issued in the future".into());
         }
         if issued_at_ms.is_some_and(|issued| issued >= ends_at_ms) {
-            return Err("it was issued after its end".into());
+            return Err("the token's iat claim is not before its exp claim".into());
         }
         let scope = match token.claims.get(&self.scope_claim) {
             Some(Value::String(scope)) => words(scope),
@@ -94,27 +101,32 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_believed_as_far_as_they_hold_together() {
+    fn unsigned_token_is_accepted_only_with_valid_claims() {
         let none = r#"{"alg":"none"}"#;
         let narrow = "unsecuredValidatorRequiredScope='a b' unsecuredValidatorPrincipalClaimName=n";
         for (options, header, claims, expected) in [
             ("", none, r#"{"sub":"olga","exp":1001}"#, "olga"),
-            ("", none, r#"{"sub":"olga","exp":1000}"#, "it has ended"),
+            ("", none, r#"{"sub":"olga","exp":1000}"#, "the token has expired"),
             (
                 "unsecuredValidatorAllowableClockSkewMs=1",
                 none,
                 r#"{"sub":"olga","exp":1000}"#,
                 "olga",
             ),
-            ("", none, r#"{"sub":"olga","exp":1001,"iat":1000.5}"#, "it was issued in the future"),
-            ("", none, r#"{"sub":"olga"}"#, "it has no end"),
-            ("", none, r#"{"sub":" ","exp":1001}"#, "it names nobody"),
-            ("", none, r#"{"sub":"olga","exp":"later"}"#, "its exp is no time"),
+            (
+                "",
+                none,
+                r#"{"sub":"olga","exp":1001,"iat":1000.5}"#,
+                "the token was issued in the future",
+            ),
+            ("", none, r#"{"sub":"olga"}"#, "the token has no exp claim"),
+            ("", none, r#"{"sub":" ","exp":1001}"#, "the subject claim is missing or empty"),
+            ("", none, r#"{"sub":"olga","exp":"later"}"#, "the exp claim is not a number"),
             (
                 "",
                 r#"{"alg":"RS256"}"#,
                 r#"{"sub":"olga","exp":1001}"#,
-                "it is signed, and no keys are known to check that with",
+                "the token's alg is not `none`, but the listener accepts only unsigned tokens",
             ),
             (narrow, none, r#"{"n":"olga","exp":1001,"scope":"b a c"}"#, "olga"),
             (narrow, none, r#"{"n":"olga","exp":1001,"scope":["a"]}"#, "[a, b]"),

@@ -53,8 +53,8 @@ impl Among {
             (None, all) => {
                 let plaintext = all.iter().find(|(name, _)| name == Protocol::Plaintext.name());
                 plaintext.ok_or_else(|| {
-                    let reason = "is not set; set it to the listener that brokers use to connect to each \
-                         other";
+                    let reason = "is not set; set it to the listener that brokers use to \
+                                  connect to each other";
                     Refusal::new(LISTENER, reason)
                 })?
             }

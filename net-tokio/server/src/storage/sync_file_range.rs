@@ -18,8 +18,7 @@ pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
 
     #[expect(
         unsafe_code,
-        reason = "sync_file_range takes only a file descriptor and integers, and accesses no process \
-             memory"
+        reason = "the call takes only a file descriptor and integers, and accesses no memory"
     )]
     unsafe extern "C" {
         safe fn sync_file_range(fd: BorrowedFd<'_>, from: i64, length: i64, flags: c_uint)

@@ -87,8 +87,9 @@ impl Broker {
 
     fn resident_kib(&self) -> u64 {
         let path = format!("/proc/{}/status", self.process.id());
-        let status = std::fs::read_to_string(path).expect("the broker lives");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a figure");
+        let status = std::fs::read_to_string(path).expect("the broker is running");
+        let line =
+            status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a VmRSS line");
         line.split_whitespace().next().expect("a number").parse().expect("a number")
     }
 
@@ -118,7 +119,7 @@ fn read_frame(stream: &mut TcpStream) -> std::io::Result<Bytes> {
 fn ask(stream: &mut TcpStream, version: i16, request: &Request) -> Response {
     let frame = client::encode_request(request, version, 1, Some("good")).expect("encodable");
     stream.write_all(&frame).expect("written");
-    let answer = read_frame(stream).expect("an answer");
+    let answer = read_frame(stream).expect("a response");
     client::decode_response(request.api_key() as i16, version, answer).expect("readable").1
 }
 
@@ -149,7 +150,7 @@ impl Witness {
                 .flat_map(|part| verdict_core::batch::batches(part.clone()))
                 .map(|batch| i64::from(batch.expect("a whole batch").header().record_count))
                 .sum();
-            assert!(read > 0, "nothing at {offset} of {end}: {answer:?}");
+            assert!(read > 0, "no records at offset {offset} of {end}: {answer:?}");
             offset += read;
         }
     }
@@ -221,7 +222,7 @@ fn assert_loaded(folder: &Path, stream: &mut TcpStream) {
         wait_a_little();
     }
     let said = std::fs::read_to_string(folder.join("errors")).expect("a file");
-    assert_eq!(said, "", "the broker had nothing to complain of");
+    assert_eq!(said, "", "the broker logged errors");
 }
 
 /// Sends malformed frames, reconnecting as needed, and counts the outcomes.
@@ -319,7 +320,7 @@ fn pass(
         (0..all / BAD_PER_GOOD).for_each(|_| witness.write());
         let mut ended = BTreeMap::new();
         for sender in senders {
-            for (how, count) in sender.join().expect("every answer can be read") {
+            for (how, count) in sender.join().expect("every response can be decoded") {
                 *ended.entry(how).or_default() += count;
             }
         }

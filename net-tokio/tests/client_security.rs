@@ -81,7 +81,7 @@ async fn let_everybody_read(admin: &mut Client) {
         ..Default::default()
     };
     let data = CreateAclsRequestData { creations: vec![creation], ..Default::default() };
-    let answer = admin.call(3, &Request::CreateAcls(data)).await.expect("an answer");
+    let answer = admin.call(3, &Request::CreateAcls(data)).await.expect("a response");
     assert!(matches!(answer, Response::CreateAcls(data) if data.results[0].error_code == 0));
 }
 
@@ -112,13 +112,13 @@ async fn mirror_without_describe_configs_permission_fails_before_copying() {
         MetadataRequestData { topics, allow_auto_topic_creation: true, ..Default::default() };
     admin.call(9, &Request::Metadata(data)).await.expect("a topic");
     let_everybody_read(&mut admin).await;
-    let target = tempfile::tempdir().expect("a folder");
+    let target = tempfile::tempdir().expect("a directory");
     let mirror = Mirror {
         from: broker.bootstrap(),
         target: target.path().join("copy"),
         entry: Entry::default(),
     };
-    let refused = mirror.run(|| true, |_, _| {}).await.expect_err("no right");
+    let refused = mirror.run(|| true, |_, _| {}).await.expect_err("the mirror is not authorized");
     assert!(refused.to_string().contains("TopicAuthorizationFailed"), "{refused}");
     assert!(!target.path().join("copy").exists(), "nothing was copied");
 }

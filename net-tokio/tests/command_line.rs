@@ -66,7 +66,7 @@ fn broker_prints_its_address_and_stops_cleanly_on_a_signal() {
         signal(&broker, name);
         let mut rest = String::new();
         broker.stdout.read_to_string(&mut rest).expect("readable");
-        assert_eq!(rest, "", "one line is all");
+        assert_eq!(rest, "", "stdout has only one line");
         assert_eq!(broker.child.wait().expect("ended").code(), Some(0), "SIG{name}");
     }
 }
@@ -120,7 +120,7 @@ fn kafka_log_directory_is_rejected_unchanged_with_an_import_hint() {
         ("orders-0/00000000000000000000.log", "records"),
     ] {
         let path = dir.path().join(name);
-        std::fs::create_dir_all(path.parent().expect("a folder")).expect("created");
+        std::fs::create_dir_all(path.parent().expect("a directory")).expect("created");
         std::fs::write(path, text).expect("written");
     }
     let names = |folder: &std::path::Path| {

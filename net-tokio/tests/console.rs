@@ -39,7 +39,7 @@ async fn says(address: &str, path: &str, text: &str) -> String {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    panic!("{path} never says {text}: {}", get(address, path).body);
+    panic!("{path} never contained {text}: {}", get(address, path).body);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,7 +71,7 @@ async fn console_shows_the_blocking_transaction_and_how_to_end_it() {
     let first = get(&address, "/").body;
     assert!(
         first.contains("1 transaction is in progress"),
-        "a young one is no reason to worry: {first}"
+        "a recent transaction is not reported as blocking: {first}"
     );
     let page = says(&address, "/", "Yes, by 1 transaction.").await;
     assert!(page.contains("orders-0</a>: blocked from offset 0 onwards"), "{page}");

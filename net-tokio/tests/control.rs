@@ -43,7 +43,7 @@ impl Controlled {
             .expect("a request");
         let agent: ureq::Agent =
             ureq::Agent::config_builder().http_status_as_error(false).build().into();
-        let mut answer = agent.run(request).expect("it answers");
+        let mut answer = agent.run(request).expect("the broker responds");
         let text = answer.body_mut().read_to_string().unwrap_or_default();
         (answer.status().as_u16(), serde_json::from_str(&text).unwrap_or_default())
     }
@@ -151,7 +151,7 @@ async fn acknowledged_records_survive_random_control_requests() {
         let broker = Controlled::start();
         let target =
             Target { address: broker.bootstrap.clone(), topic: "t".to_owned(), partitions: 2 };
-        workload::prepare(&target).await.expect("it serves");
+        workload::prepare(&target).await.expect("the broker is ready");
         let recorder = Recorder::default();
         let (stop, stopped) = watch::channel(false);
         let clients: Vec<_> = (1..=3)
@@ -177,7 +177,7 @@ async fn acknowledged_records_survive_random_control_requests() {
             broker
         })
         .await
-        .expect("no request is answered badly");
+        .expect("no control request causes a server error");
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         stop.send_replace(true);
         for client in clients {
@@ -185,7 +185,7 @@ async fn acknowledged_records_survive_random_control_requests() {
         }
         let summary = workload::judge(&target, &recorder, 3).await;
         let summary = summary.unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
-        assert!(summary.committed > 0, "seed {seed}: the load got nowhere: {summary}");
+        assert!(summary.committed > 0, "seed {seed}: no transaction was committed: {summary}");
         let (status, verdict) = broker.ask("GET", "/verdict", "");
         assert_eq!((status, &verdict["holds"]), (200, &json!(true)), "seed {seed}: {verdict}");
     }

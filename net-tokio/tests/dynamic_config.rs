@@ -28,8 +28,8 @@ const ALTER_CONFIGS: i16 = 44;
 
 fn call(stream: &mut (impl Read + Write), key: i16, version: i16, request: &Request) -> Response {
     let frame = client::encode_request(request, version, 7, Some("live")).expect("encodable");
-    let answer = ask(stream, &frame).expect("an answer");
-    client::decode_response(key, version, answer.into()).expect("a readable one").1
+    let answer = ask(stream, &frame).expect("a response");
+    client::decode_response(key, version, answer.into()).expect("a valid response").1
 }
 
 /// Changes a broker config and asserts that the request succeeds.
@@ -132,7 +132,7 @@ fn listener_switches_certificate_and_keeps_it_if_the_next_keystore_is_missing() 
 
 #[test]
 fn listener_stays_closed_at_startup_until_its_dynamic_config_is_usable() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let file = folder.path().join("new.pem");
     fs::copy(store("renewed.pem"), &file).expect("copied");
     let first = store("server.pem");
@@ -166,7 +166,7 @@ fn lowered_max_connections_per_ip_applies_to_new_connections() {
     let mut operator = plain(&broker.bootstrap());
     assert!(is_served(&mut plain(&broker.bootstrap())));
     set(&mut operator, "max.connections.per.ip", "1");
-    until("a second one is refused", || !is_served(&mut plain(&broker.bootstrap())));
+    until("a second connection is rejected", || !is_served(&mut plain(&broker.bootstrap())));
     set(&mut operator, "max.connections.per.ip.overrides", "127.0.0.1:9");
-    until("it has a limit of its own", || is_served(&mut plain(&broker.bootstrap())));
+    until("the per-address override applies", || is_served(&mut plain(&broker.bootstrap())));
 }

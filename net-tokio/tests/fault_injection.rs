@@ -38,7 +38,7 @@ fn commit_takes_effect_once_when_its_response_is_lost() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     let lost = broker.fault(&Fault::at_answer("EndTxn", "drop").of_client("payments"));
-    producer.commit_transaction(TIMEOUT).expect("the client asks again");
+    producer.commit_transaction(TIMEOUT).expect("the client retries");
     assert!(broker.wait_for(lost, TIMEOUT).struck);
     assert_eq!(consumer::committed(&broker.bootstrap(), "t"), ["a"]);
 }
@@ -48,7 +48,7 @@ fn producer_is_fenced_after_the_transaction_timeout() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "late");
     broker.advance(Duration::from_secs(900));
-    let refused = producer.commit_transaction(TIMEOUT).expect_err("its transaction is over");
+    let refused = producer.commit_transaction(TIMEOUT).expect_err("the transaction has timed out");
     let code = refused.rdkafka_error_code();
     let fences = [RDKafkaErrorCode::Fenced, RDKafkaErrorCode::InvalidProducerEpoch];
     assert!(code.is_some_and(|code| fences.contains(&code)), "{refused}");
@@ -60,7 +60,7 @@ fn commit_is_acknowledged_before_consumers_see_it() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "hold"));
-    producer.commit_transaction(TIMEOUT).expect("it is decided");
+    producer.commit_transaction(TIMEOUT).expect("the commit is acknowledged");
     assert!(broker.wait_for(held, TIMEOUT).struck);
     assert_eq!(broker.held_at(), Some("txn.prepare.persisted"));
     assert_eq!(consumer::committed(&broker.bootstrap(), "t"), [""; 0]);
@@ -73,7 +73,7 @@ fn prepared_commit_survives_a_crash_and_restart_on_the_same_port() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     let died = broker.fault(&Fault::at_mark("txn.prepare.persisted", "crash 20"));
-    producer.commit_transaction(TIMEOUT).expect("the client asks again");
+    producer.commit_transaction(TIMEOUT).expect("the client retries");
     assert!(broker.wait_for(died, TIMEOUT).struck);
     consumer::until_committed(&broker.bootstrap(), "t", &["a"]);
     write(&producer, "b");
@@ -87,7 +87,7 @@ fn events_record_the_error_that_the_client_received() {
     let broker = RigBroker::start();
     let producer = begun(&broker, "a");
     broker.fault(&Fault::at_request("EndTxn", "refuse COORDINATOR_NOT_AVAILABLE"));
-    producer.commit_transaction(TIMEOUT).expect("the client asks again");
+    producer.commit_transaction(TIMEOUT).expect("the client retries");
     let (events, _) = broker.events(0);
     let ends = events.into_iter().filter_map(|happened| match happened.event {
         Event::Response { request, error, lost, .. } if request.api == "EndTxn" => {
@@ -113,7 +113,10 @@ fn delayed_zombie_produce_is_rejected_after_fencing() {
     broker.go_on();
     heir.commit_transaction(TIMEOUT).expect("committed");
     consumer::until_committed(&broker.bootstrap(), "t", &["heir"]);
-    assert!(broker.wait_for(refused, TIMEOUT).struck, "the late request came, and was refused");
+    assert!(
+        broker.wait_for(refused, TIMEOUT).struck,
+        "the delayed request arrived and was rejected"
+    );
 }
 
 #[test]

@@ -19,11 +19,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Sends a Kafka request and waits for the response, which it discards.
 fn ask(stream: &mut TcpStream, request: &[u8]) {
-    stream.write_all(request).expect("it reads");
+    stream.write_all(request).expect("the write succeeds");
     let mut length = [0; 4];
-    stream.read_exact(&mut length).expect("it answers");
+    stream.read_exact(&mut length).expect("the broker responds");
     let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).expect("the whole answer");
+    stream.read_exact(&mut answer).expect("the whole response");
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn broker_serves_health_and_metrics() {
     assert_eq!(told("/ready"), (200, "ready\n".to_owned()));
     assert_eq!(told("/live"), (200, "alive\n".to_owned()));
     assert_eq!(told("/nothing").0, 404);
-    let mut stream = TcpStream::connect(broker.bootstrap()).expect("it listens");
+    let mut stream = TcpStream::connect(broker.bootstrap()).expect("the broker is listening");
     let id = KafkaString::from_static("an \"id\"");
     let init = InitProducerIdRequestData::default()
         .with_transactional_id(Some(id))
@@ -72,9 +72,9 @@ fn broker_serves_health_and_metrics() {
 fn liveness_check_succeeds_despite_many_idle_connections() {
     let (_broker, address) = broker();
     let connect = |_| {
-        let mut stream = TcpStream::connect(&address).expect("it listens");
+        let mut stream = TcpStream::connect(&address).expect("the broker is listening");
         // Send an incomplete request header.
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost:").expect("it is taken");
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost:").expect("the write succeeds");
         stream
     };
     let silent: Vec<TcpStream> = (0..200).map(connect).collect();
@@ -89,17 +89,17 @@ fn liveness_check_succeeds_despite_many_idle_connections() {
             assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
         }
     }
-    assert!(began.elapsed() < PATIENCE, "they were let wait for {:?}", began.elapsed());
+    assert!(began.elapsed() < PATIENCE, "idle connections stayed open for {:?}", began.elapsed());
 }
 
 #[test]
 fn endless_request_header_is_rejected() {
     let (_broker, address) = broker();
-    let mut stream = TcpStream::connect(&address).expect("it listens");
+    let mut stream = TcpStream::connect(&address).expect("the broker is listening");
     stream.set_write_timeout(Some(PATIENCE)).expect("it can be set");
-    stream.write_all(b"GET / HTTP/1.1\r\n").expect("it is taken");
+    stream.write_all(b"GET / HTTP/1.1\r\n").expect("the write succeeds");
     let line = format!("X: {}\r\n", "x".repeat(1_000));
     let sent = (0..100_000).take_while(|_| stream.write_all(line.as_bytes()).is_ok()).count();
-    assert!(sent < 100_000, "100 MB of a head were taken");
+    assert!(sent < 100_000, "the server accepted a 100 MB request header");
     assert_eq!(get(&address, "/live").status, 200);
 }

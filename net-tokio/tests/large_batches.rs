@@ -58,9 +58,9 @@ fn produce(partition: i32, sequence: i32, bytes: usize, acks: i16) -> Bytes {
 
 /// Reads the next Produce response and returns its error code and base offset.
 fn produced(stream: &mut TcpStream) -> (i16, i64) {
-    let frame = connection::frame(stream).expect("an answer in time");
-    let (_, answer) = client::decode_response(0, 9, frame.into()).expect("an answer");
-    let Response::Produce(answer) = answer else { panic!("another answer") };
+    let frame = connection::frame(stream).expect("a response in time");
+    let (_, answer) = client::decode_response(0, 9, frame.into()).expect("a response");
+    let Response::Produce(answer) = answer else { panic!("unexpected response type") };
     let partition = &answer.responses[0].partition_responses[0];
     (partition.error_code, partition.base_offset)
 }
@@ -104,7 +104,7 @@ fn acks_0_records_are_stored_when_the_producer_disconnects_immediately() {
         let mut stream = connection::plain(&broker.bootstrap());
         stream.write_all(&all.concat()).expect("sent");
         stream.shutdown(Shutdown::Write).expect("hung up");
-        assert_eq!(stream.read(&mut [0]).expect("the broker hangs up too"), 0);
+        assert_eq!(stream.read(&mut [0]).expect("the broker closes the connection"), 0);
         // The node may handle the disconnect slightly later, so retry.
         let mut stream = connection::plain(&broker.bootstrap());
         let follows = (0..100).any(|_| {

@@ -52,8 +52,8 @@ fn consume_over(mut stream: impl Read + Write) -> io::Result<Vec<u8>> {
     let (mut all, mut next) = (Vec::new(), 0);
     while next < i64::from(RECORDS) {
         let frame = connection::ask(&mut stream, &fetch(next))?;
-        let (_, answer) = client::decode_response(FETCH, 12, frame.into()).expect("an answer");
-        let Response::Fetch(mut answer) = answer else { panic!("another answer") };
+        let (_, answer) = client::decode_response(FETCH, 12, frame.into()).expect("a response");
+        let Response::Fetch(mut answer) = answer else { panic!("unexpected response type") };
         let bytes = answer.records.remove(0).remove(0).concat();
         let batches = verdict_sim::history::parse_batches(bytes.clone().into());
         let last = batches.expect("whole batches").last().expect("some records").last;
@@ -80,7 +80,7 @@ async fn produce(broker: &TestBroker) {
 }
 
 fn segments(data: &Path) -> Vec<PathBuf> {
-    let folder = fs::read_dir(data.join("sent-0")).expect("the log's folder");
+    let folder = fs::read_dir(data.join("sent-0")).expect("the log directory");
     let paths = folder.map(|entry| entry.expect("an entry").path());
     let mut logs: Vec<PathBuf> =
         paths.filter(|path| path.extension().is_some_and(|kind| kind == "log")).collect();
@@ -102,7 +102,7 @@ async fn consumer_receives_the_stored_bytes_from_memory_and_from_files() {
     // A clean shutdown flushes everything, and the restarted broker has nothing cached.
     broker.restart();
     assert!(segments(broker.data()).len() > 3);
-    for read in ["once, and checked", "not at all"] {
+    for read in ["first read after the restart", "second read after the restart"] {
         assert!(consumed(&broker) == first, "{read}");
     }
     assert!(stored(broker.data()) == first);

@@ -16,8 +16,8 @@ async fn survives(rounds: u32, life_ms: u64) {
         life_ms,
         settings: Vec::new(),
     };
-    let summary = verdict_torture::run(&torture).await.expect("no rule broken");
-    assert!(summary.committed > 0, "the load got nowhere: {summary}");
+    let summary = verdict_torture::run(&torture).await.expect("no violation");
+    assert!(summary.committed > 0, "no transaction was committed: {summary}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,7 +39,7 @@ fn shell(command: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn external_broker_is_killed_by_command_and_checked() {
-    let folder = tempfile::tempdir().expect("the temporary folder can be written");
+    let folder = tempfile::tempdir().expect("the temporary directory is writable");
     let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     let address = address.expect("there is a free port").to_string();
     let (program, folder) = (env!("CARGO_BIN_EXE_verdict"), folder.path().display());
@@ -60,13 +60,13 @@ async fn external_broker_is_killed_by_command_and_checked() {
     let recorder = Recorder::default();
     let judged = verdict_torture::run_recorded(&torture, Some(&there), &recorder).await;
     shell(&kill);
-    let summary = judged.expect("no rule broken");
-    assert!(summary.committed > 0, "the load got nowhere: {summary}");
+    let summary = judged.expect("no violation");
+    assert!(summary.committed > 0, "no transaction was committed: {summary}");
     let mut history = Vec::new();
     recorder.write(&mut history).expect("a buffer takes everything");
     let text = String::from_utf8(history).expect("JSON is text");
     assert!(
         text.lines().count() > 100 && text.starts_with("{\"at_us\":"),
-        "it can be judged again"
+        "the history is written as JSON lines"
     );
 }

@@ -28,7 +28,7 @@ fn answer(stream: &mut TcpStream) -> i32 {
     stream.read_exact(&mut length).expect("a length");
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     stream.read_exact(&mut frame).expect("a frame");
-    client::decode_response(API_VERSIONS, 2, frame.into()).expect("an answer").0
+    client::decode_response(API_VERSIONS, 2, frame.into()).expect("a response").0
 }
 
 fn is_closed(stream: &mut TcpStream) -> bool {
@@ -98,10 +98,10 @@ fn connection_beyond_max_connections_waits_until_another_closes() {
     second.write_all(&api_versions(2)).expect("written");
     assert!(is_kept_waiting(&mut second));
     drop(first);
-    assert_eq!(answer(&mut second), 2, "the place of the first is free again");
+    assert_eq!(answer(&mut second), 2, "the first connection's slot is free again");
     let mut third = connect(&broker);
     broker.restart();
-    assert!(is_closed(&mut third), "who waits holds up no stop");
+    assert!(is_closed(&mut third), "a waiting connection does not block shutdown");
 }
 
 #[test]

@@ -333,12 +333,8 @@ fn gates(
     let gate = |(index, (Served { name, local, told }, guard)): (usize, (&Served, Arc<Guard>))| {
         let advertised = (index > 0).then(|| {
             let address = listeners::address(told);
-            tracing::info!(
-                listener = %name,
-                address = %local,
-                advertised = %address,
-                "started listener"
-            );
+            // Scripts read the port of a further listener from this prefix.
+            tracing::info!("{name} listens on {local}; advertised as {address}");
             Advertised::new((settings.broker.node_id, name), told.clone(), members.clone())
         });
         Arc::new(Gate { name: name.clone(), guard, advertised })

@@ -41,7 +41,7 @@ fn call(
 ) -> io::Result<Response> {
     let frame = client::encode_request(&request, version, 7, Some("logins")).expect("encodable");
     let answer = ask(stream, &frame)?;
-    Ok(client::decode_response(key, version, answer.into()).expect("an answer").1)
+    Ok(client::decode_response(key, version, answer.into()).expect("a response").1)
 }
 
 fn handshake(stream: &mut (impl Read + Write), mechanism: &str) -> io::Result<i16> {
@@ -56,10 +56,10 @@ fn handshake(stream: &mut (impl Read + Write), mechanism: &str) -> io::Result<i1
 /// Authenticates with SASL/PLAIN. Returns the session lifetime in milliseconds, or the error
 /// message.
 fn log_in(stream: &mut (impl Read + Write), token: &'static str) -> Result<i64, String> {
-    assert_eq!(handshake(stream, "PLAIN").expect("an answer"), 0);
+    assert_eq!(handshake(stream, "PLAIN").expect("a response"), 0);
     let request = SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
     let answer = call(stream, SASL_AUTHENTICATE, 2, Request::SaslAuthenticate(request));
-    match answer.expect("an answer") {
+    match answer.expect("a response") {
         Response::SaslAuthenticate(answer) if answer.error_code == 0 => {
             Ok(answer.session_lifetime_ms)
         }
@@ -141,9 +141,9 @@ fn incomplete_handshake_is_closed_after_the_idle_timeout() {
     ];
     let broker = with_passwords("SASL_SSL", &tls);
     let (mut silent, mut half) = (plain(&broker.bootstrap()), plain(&broker.bootstrap()));
-    half.write_all(&[22, 3, 1, 2, 0, 1]).expect("the beginning of a greeting");
+    half.write_all(&[22, 3, 1, 2, 0, 1]).expect("a partial ClientHello");
     let mut secure = encrypted(&broker.bootstrap(), None).expect("encrypted");
-    assert_eq!(handshake(&mut secure, "PLAIN").expect("an answer"), 0);
+    assert_eq!(handshake(&mut secure, "PLAIN").expect("a response"), 0);
     for stream in [&mut silent, &mut half] {
         assert!(matches!(stream.read(&mut [0; 64]), Ok(0)), "closed, and before the test gives up");
     }
@@ -161,7 +161,7 @@ fn listener_enforces_its_own_max_connections() {
     assert!(handshake(&mut second, "PLAIN").is_err(), "it waits");
     drop(first);
     second.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
-    assert_eq!(frame(&mut second).expect("the answer").len(), 4 + 2 + 4 + 2 + "PLAIN".len());
+    assert_eq!(frame(&mut second).expect("the response").len(), 4 + 2 + 4 + 2 + "PLAIN".len());
 }
 
 fn common_name(stream: &Encrypted) -> String {
@@ -185,11 +185,11 @@ fn valid_keystore_is_reloaded_and_invalid_keystore_is_ignored() {
     assert_eq!(shown(), "broker");
     std::fs::write(&own, "nothing of the kind").expect("written");
     sleep(Duration::from_millis(2500));
-    assert_eq!(shown(), "broker", "the old one is better than none");
+    assert_eq!(shown(), "broker", "the old certificate stays in use");
     copy("renewed.pem");
     let began = Instant::now();
     while shown() != "renewed" {
-        assert!(began.elapsed() < Duration::from_secs(20), "the new one is not taken");
+        assert!(began.elapsed() < Duration::from_secs(20), "the new certificate was not loaded");
         sleep(Duration::from_millis(100));
     }
 }
@@ -216,11 +216,17 @@ fn required_client_auth_rejects_missing_and_untrusted_certificates() {
         |address: &str, own| encrypted(address, own).is_ok_and(|mut stream| is_served(&mut stream));
     assert!(is_served(&broker.bootstrap(), Some("alice.pem")));
     assert!(!is_served(&broker.bootstrap(), None));
-    assert!(!is_served(&broker.bootstrap(), Some("stranger.pem")), "signed by nobody known");
+    assert!(
+        !is_served(&broker.bootstrap(), Some("stranger.pem")),
+        "the certificate is not signed by a trusted CA"
+    );
     let known = format!("127.0.0.1:{known}");
     assert!(is_served(&known, Some("stranger.pem")), "its own certificate is trusted");
     assert!(!is_served(&known, Some("alice.pem")));
-    assert!(is_served(&format!("127.0.0.1:{open}"), None), "this listener asks for none");
+    assert!(
+        is_served(&format!("127.0.0.1:{open}"), None),
+        "this listener requires no client certificate"
+    );
 }
 
 #[test]
@@ -255,15 +261,15 @@ fn throttled_connection_is_muted_for_the_throttle_time() {
     let metadata = encode(9, &Request::Metadata(MetadataRequestData::default()));
     let mut frames = encode(7, &create("more", 1));
     (0..4).for_each(|_| frames.extend(&metadata));
-    alice.write_all(&frames).expect("it reads");
-    let answer = frame(&mut alice).expect("an answer");
+    alice.write_all(&frames).expect("the write succeeds");
+    let answer = frame(&mut alice).expect("a response");
     let asked = Instant::now();
-    let answer = client::decode_response(CREATE_TOPICS, 7, answer.into()).expect("an answer").1;
+    let answer = client::decode_response(CREATE_TOPICS, 7, answer.into()).expect("a response").1;
     let Response::CreateTopics(answer) = answer else { panic!("{answer:?}") };
-    let wait_ms = u64::try_from(answer.throttle_time_ms).expect("no wait into the past");
+    let wait_ms = u64::try_from(answer.throttle_time_ms).expect("a non-negative throttle time");
     assert!(wait_ms > 0);
     assert!(is_served(&mut plain_again(&broker)), "another connection");
-    (0..4).for_each(|_| drop(frame(&mut alice).expect("an answer")));
+    (0..4).for_each(|_| drop(frame(&mut alice).expect("a response")));
     assert!(asked.elapsed() >= Duration::from_millis(wait_ms.saturating_sub(50)));
 }
 

@@ -64,7 +64,7 @@ fn issuer(answer: Answer) -> u16 {
         .expect("versions")
         .with_no_client_auth()
         .with_single_cert(chain.collect(), key)
-        .expect("they belong together");
+        .expect("the key matches the certificate");
     let config = Arc::new(config);
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("its address").port();
@@ -104,7 +104,7 @@ fn is_let_in(broker: &TestBroker, token: &str) -> bool {
     let mut answer = Vec::new();
     for frame in [handshake, message] {
         let length = u32::try_from(frame.len()).expect("small").to_be_bytes();
-        answer = ask(&mut stream, &[&length, &*frame].concat()).expect("an answer");
+        answer = ask(&mut stream, &[&length, &*frame].concat()).expect("a response");
     }
     answer.is_empty()
 }
@@ -137,18 +137,21 @@ fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
     let is_let_in_soon = |token: &str| {
         let began = Instant::now();
         while !is_let_in(&broker, token) {
-            assert!(began.elapsed() < Duration::from_secs(20), "not let in");
+            assert!(
+                began.elapsed() < Duration::from_secs(20),
+                "authentication did not succeed in time"
+            );
             sleep(Duration::from_millis(50));
         }
     };
-    assert!(!is_let_in(&broker, &first.token()), "the issuer is away from the start");
+    assert!(!is_let_in(&broker, &first.token()), "the issuer is unavailable at startup");
     publish(Some(first.published()));
     is_let_in_soon(&first.token());
     assert!(!is_let_in(&broker, &second.token()));
     publish(None);
     sleep(Duration::from_millis(600));
-    assert!(is_let_in(&broker, &first.token()), "its old keys hold");
+    assert!(is_let_in(&broker, &first.token()), "the cached keys stay valid");
     publish(Some(second.published()));
     is_let_in_soon(&second.token());
-    assert!(!is_let_in(&broker, &first.token()), "a key that was taken back");
+    assert!(!is_let_in(&broker, &first.token()), "a revoked key is rejected");
 }

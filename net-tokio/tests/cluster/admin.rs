@@ -26,7 +26,7 @@ async fn clients(crowd: &Crowd) -> Vec<Client> {
     let request = Request::Metadata(MetadataRequestData::default().with_topics(None));
     let mut clients = Vec::new();
     for address in crowd.bootstrap().split(',') {
-        let mut client = Client::connect(address, "admin").await.expect("it listens");
+        let mut client = Client::connect(address, "admin").await.expect("the broker is listening");
         let known = async {
             while let Ok(Response::Metadata(data)) = client.call(9, &request).await
                 && data.topics.is_empty()
@@ -34,7 +34,7 @@ async fn clients(crowd: &Crowd) -> Vec<Client> {
                 sleep(Duration::from_millis(20)).await;
             }
         };
-        timeout(TIMEOUT, known).await.expect("it hears of the topic");
+        timeout(TIMEOUT, known).await.expect("the broker learns of the topic");
         clients.push(client);
     }
     clients

@@ -138,7 +138,7 @@ fn wrong(crowd: &Crowd, ends: &Ends) -> Option<String> {
 
 async fn judge(crowd: &Crowd, ends: &Ends) {
     let committed = ends.values().filter(|end| **end == End::Committed).count();
-    assert!(committed > 10, "the load got nowhere: {committed} of {}", ends.len());
+    assert!(committed > 10, "too few commits: {committed} of {}", ends.len());
     let began = Instant::now();
     // The last transactions may be committed but not yet visible.
     while let Some(wrong) = wrong(crowd, ends) {

@@ -48,17 +48,21 @@ impl Member {
         }
         let mut process = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let line = BufReader::new(process.stdout.take().expect("it is piped")).lines().next();
-        assert!(line.is_some(), "it does not serve");
+        assert!(line.is_some(), "the broker did not become ready");
         process
     }
 
     fn stop(mut self) {
-        kill_process(Pid::from_child(&self.process), Signal::TERM).expect("it is ours");
+        kill_process(Pid::from_child(&self.process), Signal::TERM)
+            .expect("the child process can be signalled");
         assert!(self.process.wait().expect("it ends").success());
     }
 
     fn kill(&mut self) {
-        self.process.kill().and_then(|()| self.process.wait()).expect("it is ours");
+        self.process
+            .kill()
+            .and_then(|()| self.process.wait())
+            .expect("the child process can be signalled");
     }
 }
 

@@ -83,7 +83,7 @@ fn clear(data: &Path) {
 /// Returns the contents of all files in a directory, recursively.
 fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).expect("a folder") {
+    for entry in std::fs::read_dir(folder).expect("a directory") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             found.extend(contents(&path));
@@ -230,14 +230,14 @@ fn mirror_keeps_its_copy_when_the_source_has_lost_records() {
             }
         };
         tokio::select! {
-            ended = mirror.run(|| false, tell) => panic!("nobody ended it: {ended:?}"),
+            ended = mirror.run(|| false, tell) => panic!("the mirror ended unexpectedly: {ended:?}"),
             () = caught_up.notified() => {}
         }
     });
     source.restart_after(|data| {
         clear(data);
         for (path, bytes) in &earlier {
-            std::fs::create_dir_all(path.parent().expect("a folder")).expect("created");
+            std::fs::create_dir_all(path.parent().expect("a directory")).expect("created");
             std::fs::write(path, bytes).expect("written");
         }
     });
@@ -285,7 +285,7 @@ async fn all_is_there(mut broker: impl Served, name: &str, deleted: u32) {
             asked.add_partition("orders", 0);
             asked.add_partition("orders", 1);
             let consumer = consumer(&broker, group, "read_committed");
-            let found = consumer.committed_offsets(asked, TIMEOUT).expect("an answer");
+            let found = consumer.committed_offsets(asked, TIMEOUT).expect("a response");
             let offsets: Vec<Offset> =
                 found.elements().iter().map(TopicPartitionListElem::offset).collect();
             assert_eq!(offsets, [Offset::Offset(7), Offset::Offset(5)], "{name}, {group}");

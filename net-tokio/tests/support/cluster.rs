@@ -37,7 +37,7 @@ impl Crowd {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let ports = free.iter().map(|one| one.local_addr().expect("it is bound").port());
         let mut crowd = Self {
-            folder: tempfile::tempdir().expect("the temporary folder can be written"),
+            folder: tempfile::tempdir().expect("the temporary directory is writable"),
             ports: ports.collect(),
             members: (0..3).map(|_| None).collect(),
         };
@@ -74,8 +74,8 @@ impl Crowd {
             .expect("it starts");
         let stdout = member.stdout.take().expect("it is piped");
         let mut lines = BufReader::new(stdout).lines();
-        let line = timeout(PATIENCE, lines.next_line()).await.expect("it serves in time");
-        let line = line.expect("text").expect("it serves");
+        let line = timeout(PATIENCE, lines.next_line()).await.expect("the broker is ready in time");
+        let line = line.expect("text").expect("the broker is ready");
         assert!(line.ends_with(&format!("(broker {id})")), "{line}");
         self.members[id - 1] = Some(member);
     }
@@ -83,7 +83,7 @@ impl Crowd {
     fn signal(&mut self, id: usize, signal: Signal) -> Child {
         let member = self.members[id - 1].take().expect("it runs");
         let pid = member.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-        kill_process(pid.expect("it runs"), signal).expect("it is ours");
+        kill_process(pid.expect("it runs"), signal).expect("the child process can be signalled");
         member
     }
 

@@ -48,7 +48,9 @@ pub(crate) fn encrypted(address: &str, own: Option<&str>) -> io::Result<Encrypte
             let chain =
                 CertificateDer::pem_slice_iter(&text).map(|one| one.expect("a certificate"));
             let key = PrivateKeyDer::from_pem_slice(&text).expect("a key");
-            builder.with_client_auth_cert(chain.collect(), key).expect("they belong together")
+            builder
+                .with_client_auth_cert(chain.collect(), key)
+                .expect("the key matches the certificate")
         }
     };
     let name = ServerName::try_from("localhost").expect("a name");

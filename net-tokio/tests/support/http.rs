@@ -22,11 +22,11 @@ pub(crate) fn broker() -> (TestBroker, String) {
 
 /// Sends a GET request.
 pub(crate) fn get(address: &str, path: &str) -> Answer {
-    let mut stream = TcpStream::connect(address).expect("it listens");
+    let mut stream = TcpStream::connect(address).expect("the broker is listening");
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("it reads");
+    stream.write_all(request.as_bytes()).expect("the write succeeds");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers in UTF-8");
+    stream.read_to_string(&mut answer).expect("a UTF-8 response");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
     let status = head[9..12].parse().expect("a status");
     Answer { status, head: head.to_ascii_lowercase(), body: body.to_owned() }

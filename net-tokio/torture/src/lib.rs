@@ -51,7 +51,7 @@ pub struct Torture {
 pub enum TortureError {
     /// A broker process could not be started or controlled, or a cluster did not recover from a
     /// fault.
-    #[error("failed to run the broker: {0}")]
+    #[error("torture run failed: {0}")]
     Process(#[from] io::Error),
     /// The log could not be read back, or the oracles found a violation.
     #[error("{0}")]

@@ -73,7 +73,7 @@ async fn serve(
         let Ok(broker) = is_ready.await else { return Ok(()) };
         let mut stdout = std::io::stdout().lock();
         // The broker keeps running if stdout is closed.
-        let _ = writeln!(stdout, "verdict listens on {broker} and stores in memory until it stops")
+        let _ = writeln!(stdout, "verdict listens on {broker} and stores data in memory")
             .and_then(|()| writeln!(stdout, "control on http://{control}"))
             .and_then(|()| stdout.flush());
         drop(stdout);
